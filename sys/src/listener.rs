@@ -1,4 +1,4 @@
-//! [`Listeners`]: the sockets of a network namespace that accept traffic, from the interface that `ss` uses (`sock_diag`).
+//! [`Listeners`]: the sockets of a network namespace that accept traffic, and its connections, from the interface that `ss` uses (`sock_diag`).
 //! Unlike `/proc/net/tcp`, the kernel does not go through all connections of the machine for it.
 
 use std::fs::File;
@@ -24,6 +24,32 @@ pub enum Transport {
     Tcp,
     /// Sockets that are bound and have no peer.
     Udp,
+}
+
+/// A TCP connection whose local end is open, or still has something to send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Connection {
+    /// Address of the local end.
+    pub local: SocketAddr,
+    /// True until the program closes its end.
+    pub is_open: bool,
+    /// Bytes that the peer has not acknowledged.
+    pub unsent: u32,
+}
+
+impl Connection {
+    /// `TCP_ESTABLISHED`, `TCP_SYN_RECV` and `TCP_CLOSE_WAIT`.
+    const OPEN: [u8; 3] = [1, 3, 8];
+    /// `TCP_FIN_WAIT1`, `TCP_LAST_ACK` and `TCP_CLOSING`.
+    const CLOSING: [u8; 3] = [4, 9, 11];
+
+    /// Converts the kernel's state and send queue of a socket; `None` if it listens, connects, or has sent everything.
+    pub fn of(local: SocketAddr, state: u8, queue: u32) -> Option<Connection> {
+        let is_open = Self::OPEN.contains(&state);
+        // The end of the stream counts as a byte.
+        let unsent = if is_open { queue } else { queue.saturating_sub(1) };
+        (is_open || Self::CLOSING.contains(&state)).then_some(Connection { local, is_open, unsent })
+    }
 }
 
 /// Lists the sockets of one network namespace.
@@ -65,18 +91,39 @@ impl Listeners {
             Transport::Udp => (libc::IPPROTO_UDP, BOUND),
         };
         let mut found = Vec::new();
+        self.each(protocol, states, |body| found.extend(addresses(body).into_iter().flatten()))?;
+        Ok(found)
+    }
+
+    /// Returns the TCP connections. For this the kernel does go through those of the whole machine.
+    ///
+    /// # Errors
+    /// If the kernel refuses the request.
+    pub fn connections(&mut self) -> io::Result<Vec<Connection>> {
+        let states = Connection::OPEN.iter().chain(&Connection::CLOSING).map(|state| 1 << state).sum();
+        let mut found = Vec::new();
+        self.each(libc::IPPROTO_TCP, states, |body| found.extend(connection(body)))?;
+        Ok(found)
+    }
+
+    /// Calls `each` with the struct inet_diag_msg of each socket in one of these states.
+    fn each(&mut self, protocol: i32, states: u32, mut each: impl FnMut(&[u8])) -> io::Result<()> {
         for family in [libc::AF_INET, libc::AF_INET6] {
             // struct inet_diag_req_v2: family, protocol, extensions, padding, states; then a socket's id, which dumps
             // ignore
             let mut request = [0; 56];
             request[..2].copy_from_slice(&[family, protocol].map(|n| u8::try_from(n).unwrap_or_default()));
             request[4..8].copy_from_slice(&states.to_ne_bytes());
-            let each =
-                |message: netlink::Message<'_>| found.extend(addresses(message.body).into_iter().flatten());
+            let each = |message: netlink::Message<'_>| each(message.body);
             self.0.ask(BY_FAMILY, netlink::DUMP, |writer| writer.fixed(&request), each)?;
         }
-        Ok(found)
+        Ok(())
     }
+}
+
+fn connection(body: &[u8]) -> Option<Connection> {
+    let queue = u32::from_ne_bytes(body.get(60..64)?.try_into().ok()?);
+    Connection::of(*addresses(body)?.first()?, *body.get(1)?, queue)
 }
 
 /// Parses the addresses of a socket.

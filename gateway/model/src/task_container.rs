@@ -10,6 +10,7 @@ use swarm_types::network::Network;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::text::human;
@@ -181,10 +182,12 @@ impl TaskContainer<'_> {
     fn full_state(&self) -> Value {
         let (status, state) = (&self.task.status, self.state());
         let ended = if state == "exited" { status.at } else { Timestamp::ZERO };
+        // Docker has only the exit code for this.
+        let error = if status.reason == TaskReason::Killed { "" } else { status.err.as_str() };
         let mut out = json!({
             "Status": state, "Running": state == "running", "Paused": false, "Restarting": false, "Dead": false,
             "OOMKilled": self.container.oom_killed, "Pid": self.container.pid, "ExitCode": self.container.exit_code,
-            "Error": status.err, "StartedAt": time(status.running_since), "FinishedAt": time(ended),
+            "Error": error, "StartedAt": time(status.running_since), "FinishedAt": time(ended),
         });
         if let Some(health) = &self.container.health {
             let exit_code = health.exit_code.unwrap_or(-1);

@@ -300,6 +300,7 @@ impl From<TaskReason> for Reason {
             TaskReason::WaitsForService => Reason::WaitsForService,
             TaskReason::WaitsForVolume => Reason::WaitsForVolume,
             TaskReason::WaitsForData => Reason::WaitsForData,
+            TaskReason::Killed => Reason::Killed,
         }
     }
 }
@@ -315,6 +316,7 @@ impl v1::TaskStatus {
             Ok(Reason::WaitsForService) => TaskReason::WaitsForService,
             Ok(Reason::WaitsForVolume) => TaskReason::WaitsForVolume,
             Ok(Reason::WaitsForData) => TaskReason::WaitsForData,
+            Ok(Reason::Killed) => TaskReason::Killed,
             // A newer version may send reasons that this one does not have.
             Ok(Reason::Other) | Err(_) => TaskReason::Other,
         }

@@ -2303,6 +2303,8 @@ pub mod task_status {
         WaitsForVolume = 6,
         /// The task is waiting for the node with the newest data of a volume.
         WaitsForData = 7,
+        /// The task was killed because it did not exit within its grace period.
+        Killed = 8,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2319,6 +2321,7 @@ pub mod task_status {
                 Self::WaitsForService => "WAITS_FOR_SERVICE",
                 Self::WaitsForVolume => "WAITS_FOR_VOLUME",
                 Self::WaitsForData => "WAITS_FOR_DATA",
+                Self::Killed => "KILLED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2332,6 +2335,7 @@ pub mod task_status {
                 "WAITS_FOR_SERVICE" => Some(Self::WaitsForService),
                 "WAITS_FOR_VOLUME" => Some(Self::WaitsForVolume),
                 "WAITS_FOR_DATA" => Some(Self::WaitsForData),
+                "KILLED" => Some(Self::Killed),
                 _ => None,
             }
         }

@@ -240,6 +240,7 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Release.trial"),
     harmless(7, "TaskStatus.confirmed_at_ms"),
     harmless(7, "TaskStatus.unhealthy_since_ms"),
+    harmless(7, "TaskStatus.Reason.KILLED"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -18,4 +18,6 @@ pub enum TaskReason {
     WaitsForVolume,
     /// The task waits for the node with the newest data of a volume, or for a user who chooses another copy.
     WaitsForData,
+    /// The task was to stop, and was killed because it did not exit within its grace period.
+    Killed,
 }

@@ -130,12 +130,13 @@ pub trait Executor: Send + Sync + 'static {
     /// longer exists because another program removed it.
     fn wait(&self, task: TaskId) -> BoxFuture<'_, Result<Exit, ExecError>>;
 
-    /// Sends the stop signal, and SIGKILL after the grace period; returns when the container has ended.
+    /// Waits briefly for open connections, then sends the stop signal, and SIGKILL after the grace period. Returns when the
+    /// container has ended, and its clients have their data or the grace period is over.
     /// Succeeds with a default [`Exit`] if the container was never started or does not exist.
     fn shutdown(&self, task: TaskId) -> BoxFuture<'_, Result<Exit, ExecError>>;
 
-    /// Same as [`Executor::shutdown`], with another signal or grace period. [`Executor::wait`] removes the
-    /// container's network interfaces.
+    /// Same as [`Executor::shutdown`], with another signal or grace period and without regard to clients. [`Executor::wait`]
+    /// removes the container's network interfaces.
     fn shutdown_with(
         &self,
         task: TaskId,

@@ -5,9 +5,14 @@
 //! Never:   depends on how a runtime creates a container.
 //! Start:   [`Found`], [`Exit`].
 
+use std::time::Duration;
+
 use swarm_types::container::health::HealthStatus;
 use swarm_types::task::ContainerStatus;
 use swarm_types::time::Timestamp;
+
+/// Exit code after SIGKILL.
+pub const KILLED: i32 = 128 + 9;
 
 /// Result of a container that ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -20,6 +25,8 @@ pub struct Exit {
     pub interrupted: Option<String>,
     /// True if the daemon stopped the program because the host was shutting down. That is not a failure of the task.
     pub is_host_shutdown: bool,
+    /// The grace period, if the program was killed because it did not exit within it.
+    pub killed_after: Option<Duration>,
     /// Result of the health checks, if the container had any.
     pub health: Option<HealthStatus>,
     /// Time of the end by the node's clock; zero if unknown.

@@ -5,12 +5,15 @@
 //! Never:   keeps state; lets a task's state go back; starts a task that has to stop.
 //! Start:   [`next`].
 
+use std::time::Duration;
+
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
+use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
-use crate::observed::{Exit, Found, FoundState};
+use crate::observed::{Exit, Found, FoundState, KILLED};
 
 /// Operation on a task's container. At most one runs for each task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -267,14 +270,24 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     } else if state == TaskState::Failed || exit.is_host_shutdown {
         let reason = if exit.interrupted.is_none() { TaskReason::ExitCode } else { TaskReason::Other };
         status.set_err(reason, exit_words(exit));
+    } else if let Some(grace) = exit.killed_after.filter(|grace| !grace.is_zero() && !task.spec.job) {
+        // Without a grace period the user has asked for the kill, and the error of a job is read as the cause of its end.
+        status.set_err(TaskReason::Killed, kill_words(grace));
     }
     Some(status)
+}
+
+fn kill_words(grace: Duration) -> String {
+    format!(
+        "killed after the grace period of {}: raise --stop-grace-period, or set --stop-signal or --init if the program \
+         ignores its stop signal",
+        duration::format(grace)
+    )
 }
 
 /// True if the OOM killer caused the exit: the program got SIGKILL, or reports that of a child as shells do. The kernel's
 /// counter also includes children whose end the program has survived.
 pub fn is_oom_kill(exit: &Exit) -> bool {
-    const KILLED: i32 = 128 + 9;
     exit.oom_killed && exit.code == KILLED
 }
 

@@ -33,6 +33,7 @@
 
 mod access;
 mod attach;
+mod clients;
 mod config;
 mod containers;
 mod data;
@@ -59,6 +60,7 @@ mod recover;
 mod remove;
 mod security_label;
 mod shutdown;
+mod socket_table;
 mod sockets;
 mod start;
 mod user_namespace;

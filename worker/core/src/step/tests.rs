@@ -185,3 +185,16 @@ fn an_earlier_kill_of_a_child_is_not_the_cause_of_an_exit() {
     assert_eq!(status.err, "task: non-zero exit (3): earlier, a child process ran out of memory");
     assert!(!status.container.unwrap().oom_killed);
 }
+
+#[test]
+fn a_kill_after_the_grace_period_is_shown_with_the_options_that_help() {
+    let stopped = |seconds| {
+        let exit = Exit { killed_after: Some(Duration::from_secs(seconds)), ..exit(KILLED) };
+        let task = task(TaskState::Running, TaskState::Shutdown);
+        after(&task, Op::Shutdown, &Outcome::Ended(exit), Timestamp(1)).unwrap()
+    };
+    let status = stopped(10);
+    assert_eq!((status.state, status.reason), (TaskState::Shutdown, TaskReason::Killed));
+    assert!(status.err.starts_with("killed after the grace period of 10s: raise --stop-grace-period"));
+    assert_eq!(stopped(0).err, "");
+}

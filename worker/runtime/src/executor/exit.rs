@@ -16,6 +16,7 @@ impl RuntimeExecutor {
             oom_killed: exit.oom_killed,
             interrupted: self.interruption(exit),
             is_host_shutdown: exit.error.as_deref() == Some(HOST_SHUT_DOWN),
+            killed_after: None,
             health: None,
             at: Timestamp(exit.finished_at_ms),
         }

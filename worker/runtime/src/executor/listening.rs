@@ -1,19 +1,16 @@
 //! Waits until a task's program accepts connections, as a task gets traffic as soon as it is reported as running.
 
-mod socket_table;
-
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_sys::listener::{Listeners, Transport};
+use swarm_sys::listener::Transport;
 use swarm_types::network::endpoint::{Port, Protocol};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::text::port::exposed;
 use tokio::time::Instant;
 
 use super::RuntimeExecutor;
+use super::socket_table::{SocketTable, thread_of};
 
 /// Time limit for programs that may never listen, or only much later: they count as running after it.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -62,11 +59,14 @@ async fn until_listens(pid: u32, published: impl Iterator<Item = &Port>, is_serv
     };
     let wanted: Vec<_> = published.filter_map(looked_at).collect();
     let patience = if wanted.is_empty() && !is_server { PATIENCE } else { PATIENCE_SERVER };
-    let (began, mut sockets) = (Instant::now(), None);
+    let began = Instant::now();
+    let Some(mut sockets) = SocketTable::of(pid) else { return false };
     loop {
-        let Some(thread) = thread_of(pid) else { return false };
+        if thread_of(pid).is_none() {
+            return false;
+        }
         let waited = began.elapsed();
-        if waited >= patience || listens(&thread, &mut sockets, &wanted) {
+        if waited >= patience || listens(&mut sockets, &wanted) {
             return true;
         }
         tokio::time::sleep(pause(waited).min(patience - waited)).await;
@@ -81,22 +81,12 @@ fn pause(waited: Duration) -> Duration {
     waited.clamp(FIRST, LONG).max(waited / 20)
 }
 
-/// Returns the directory of a thread of a process; none if the process has ended. The first thread may have ended while
-/// others continue: then only their directories lead to the network namespace.
-fn thread_of(pid: u32) -> Option<PathBuf> {
-    let mut threads =
-        std::fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten().map(|thread| thread.path());
-    threads.find(|thread| thread.join("net/tcp").exists())
-}
-
 /// True if a port is open that [`is_waited_for`]. The sockets are read only once, for any number of ports.
-fn listens(thread: &Path, sockets: &mut Option<Listeners>, wanted: &[(Transport, u16)]) -> bool {
+fn listens(sockets: &mut SocketTable, wanted: &[(Transport, u16)]) -> bool {
     [Transport::Tcp, Transport::Udp].into_iter().any(|transport| {
         let is_needed = wanted.is_empty() || wanted.iter().any(|(needed, _)| *needed == transport);
         is_needed
-            && open_ports(thread, sockets, transport)
-                .into_iter()
-                .any(|port| is_waited_for(port, transport, wanted))
+            && sockets.open_ports(transport).into_iter().any(|port| is_waited_for(port, transport, wanted))
     })
 }
 
@@ -105,18 +95,6 @@ fn is_waited_for(port: u16, of: Transport, wanted: &[(Transport, u16)]) -> bool 
     match wanted {
         [] => of == Transport::Tcp || port < FIRST_EPHEMERAL,
         _ => wanted.contains(&(of, port)),
-    }
-}
-
-/// Returns the ports on which a thread's network namespace accepts traffic, except for those on loopback.
-fn open_ports(thread: &Path, sockets: &mut Option<Listeners>, transport: Transport) -> Vec<u16> {
-    if sockets.is_none() {
-        *sockets = Listeners::of(&thread.join("ns/net")).ok();
-    }
-    match sockets.as_mut().and_then(|sockets| sockets.all(transport).ok()) {
-        Some(found) => found.iter().filter(|at| !at.ip().is_loopback()).map(SocketAddr::port).collect(),
-        // A kernel without modules for `sock_diag`.
-        None => socket_table::open_ports(&thread.join("net"), transport),
     }
 }
 
@@ -139,24 +117,6 @@ mod tests {
     fn pauses_grow_with_the_time_that_has_passed() {
         let ms = Duration::from_millis;
         assert_eq!([0, 8, 600, 8000].map(|waited| pause(ms(waited))), [ms(1), ms(8), ms(50), ms(400)]);
-    }
-
-    /// Both interfaces of the kernel list the same ports.
-    #[test]
-    fn only_sockets_that_others_reach_count() {
-        let all = TcpListener::bind("[::]:0").unwrap();
-        let own = TcpListener::bind("127.0.0.1:0").unwrap();
-        let client = std::net::TcpStream::connect(own.local_addr().unwrap()).unwrap();
-        let [all, own] = [&all, &own].map(|socket| socket.local_addr().unwrap().port());
-        let thread = thread_of(std::process::id()).unwrap();
-        let found = [
-            open_ports(&thread, &mut None, Transport::Tcp),
-            socket_table::open_ports(&thread.join("net"), Transport::Tcp),
-        ];
-        for found in found {
-            assert!(found.contains(&all), "{found:?}");
-            assert!(!found.contains(&own) && !found.contains(&client.local_addr().unwrap().port()));
-        }
     }
 
     /// The port is open in this process's own network, and is found among many closed ones.

@@ -6,8 +6,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_types::id::TaskId;
 use swarm_worker_agent::executor::{ExecError, Exit};
+use swarm_worker_core::observed::KILLED;
+use tokio::time::Instant;
 
 use super::RuntimeExecutor;
+use super::clients::Clients;
 use crate::container::{Containers, State};
 
 /// Time for a container to end after its grace period: without its file server, it cannot even be killed.
@@ -16,11 +19,41 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const LOG_FLUSH: Duration = Duration::from_secs(3);
 
 impl RuntimeExecutor {
+    /// Stops a task that gets no new connections, and lets its clients finish.
     pub(super) async fn shutdown(&self, task: TaskId) -> Result<Exit, ExecError> {
+        let running = self.running_pid(task);
+        // On the host's network, the sockets of the task cannot be told from others.
+        let has_namespace = self.networks.links(task).namespace.is_some();
+        let mut clients = running.filter(|_| has_namespace).and_then(Clients::of);
+        if let Some(clients) = &mut clients {
+            clients.until_closed().await;
+        }
+        let grace = self.grace_period(task.as_str());
+        let grace_ends = Instant::now() + grace;
         let exit = self.shutdown_with(task, None, None).await?;
+        let was_killed = running.is_some() && exit.code == KILLED && Instant::now() >= grace_ends;
+        if let Some(clients) = &mut clients {
+            clients.until_delivered(grace_ends).await;
+        }
         self.release(task).await;
         let (_, failure) = self.health.last(task);
-        Ok(Exit { interrupted: failure.or(exit.interrupted), ..exit })
+        Ok(Exit {
+            interrupted: failure.or(exit.interrupted),
+            killed_after: was_killed.then_some(grace),
+            ..exit
+        })
+    }
+
+    /// Returns the process of a container whose program runs.
+    pub(super) fn running_pid(&self, task: TaskId) -> Option<u32> {
+        match self.containers.with(task.as_str()).state(task.as_str()) {
+            Ok(Some(State::Running(started))) => u32::try_from(started.init.pid).ok(),
+            _ => None,
+        }
+    }
+
+    fn grace_period(&self, id: &str) -> Duration {
+        Duration::from_millis(self.containers.with(id).config(id).unwrap_or_default().stop_grace_ms)
     }
 
     /// Stops a container, optionally with another stop signal or grace period than its own.
@@ -60,7 +93,7 @@ impl RuntimeExecutor {
         if let Err(error) = containers.node_stops(id) {
             tracing::warn!(task.id = id, %error, "cannot record the node shutdown: the task will count as having exited on its own");
         }
-        let grace = Duration::from_millis(containers.config(id).unwrap_or_default().stop_grace_ms);
+        let grace = self.grace_period(id);
         let ended = self.shutdown_with(TaskId::new(id), None, None);
         match tokio::time::timeout(grace + PATIENCE, ended).await {
             Ok(Ok(exit)) => tracing::info!(task.id = id, exit.code = exit.code, "container stopped"),

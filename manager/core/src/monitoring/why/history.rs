@@ -10,6 +10,7 @@ use std::sync::Arc;
 use swarm_types::service::Service;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
@@ -26,6 +27,7 @@ pub(super) fn beginning(query: &Query<'_>, service: &Service, slot: &Slot, task:
     let reason = cause(query.view, task, old)?;
     let text = format!("replaced {} at {}: {reason}", former(old), minute(task.meta.created_at));
     let mut finding = Finding::new(Topic::Replaced, &task_name(query.view, task), text);
+    finding.details.extend(old.and_then(kill).map(|kill| format!("{} was {kill}", former(old))));
     if let Some(old) =
         old.filter(|old| task.is_wanted() && task.origin.cause != Cause::SpecChanged && has_ended(old))
     {
@@ -49,7 +51,9 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     let text = match next.and_then(|next| cause(view, next, Some(task))) {
         _ if has_ended(task) => outcome(view, task),
         Some(reason) => format!("stopped: {reason}"),
-        None if !task.status.err.is_empty() => format!("stopped: {}", task.status.err),
+        None if !task.status.err.is_empty() && kill(task).is_none() => {
+            format!("stopped: {}", task.status.err)
+        }
         None if task.desired_state == TaskState::Remove => "stopped: its slot does not need it".to_owned(),
         None => "stopped on request".to_owned(),
     };
@@ -57,6 +61,7 @@ pub(super) fn end(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task
     let mut finding = Finding::new(topic, &task_name(view, task), text);
     finding.is_history = has_failed(task) && !is_failing(slot, query.now);
     finding.details.extend(memory_limit(task));
+    finding.details.extend(kill(task).map(|kill| format!("it was {kill}")));
     finding.details.extend(next.map(|next| format!("replaced by task {}", next.id.short())));
     if slot.spent().is_some_and(|last| last.id == task.id) {
         finding.details.push(format!("not restarted: {}", policy(task)));
@@ -95,7 +100,8 @@ fn cause(view: &View, task: &Task, old: Option<&Task>) -> Option<String> {
     let node =
         old.filter(|old| !old.node.is_empty()).map(|old| format!("node {}", view.node_name(&old.node)));
     let node = node.unwrap_or_else(|| "its node".to_owned());
-    let error = old.map(|old| old.status.err.clone()).filter(|err| !err.is_empty());
+    let error =
+        old.filter(|old| kill(old).is_none()).map(|old| old.status.err.clone()).filter(|err| !err.is_empty());
     Some(match (task.origin.cause, old) {
         (Cause::EmptySlot, _) | (Cause::Unknown, None) => return None,
         (Cause::TaskEnded, Some(old)) => outcome(view, old),
@@ -160,6 +166,11 @@ fn policy(task: &Task) -> String {
     } else {
         format!("the restart condition is {}", restart.condition.as_str())
     }
+}
+
+/// Returns the node's text about a task that did not exit within its grace period.
+fn kill(task: &Task) -> Option<&str> {
+    (task.status.reason == TaskReason::Killed).then_some(&task.status.err)
 }
 
 fn is_out_of_memory(task: &Task) -> bool {

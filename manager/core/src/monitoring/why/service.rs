@@ -13,6 +13,7 @@ use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 
 use super::waiting::{self, waits};
@@ -123,6 +124,7 @@ fn update(query: &Query<'_>, service: &Service) -> Option<Finding> {
             task.spec_version == service.spec_version
                 && task.status.state.is_terminal()
                 && !task.status.err.is_empty()
+                && task.status.reason != TaskReason::Killed
         };
         let last =
             view.tasks_of_service(&service.id).filter(has_failed).max_by_key(|task| task.status.applied_at);
