@@ -11,6 +11,7 @@ mod floating;
 mod isolation;
 mod job_schedule;
 mod kernel_limits;
+mod listening;
 mod network;
 mod network_description;
 mod network_set;

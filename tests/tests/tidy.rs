@@ -162,7 +162,7 @@ const VAGUE_WORDS: &[&str] = &[
 /// Number of names with one of [`VAGUE_WORDS`] in the code of a crate, by folder; each use counts. A number may only
 /// fall. The cores and all other crates without a line have none.
 const VAGUE_NAMES: &[(&str, usize)] = &[
-    ("ctl", 294),
+    ("ctl", 292),
     ("deploy/dev", 18),
     ("gateway", 151),
     ("gateway/model", 28),

@@ -2,10 +2,11 @@
 //! replaced.
 //!
 //! Files in reading order: `state.rs`, `reason.rs`, `origin.rs`, `resources.rs`, `placement.rs`, `policy.rs`,
-//! `volume.rs`, `assignment.rs`, `log_cursor.rs`. In other crates: `manager/core/src/task.rs`.
+//! `volume.rs`, `listening.rs`, `assignment.rs`, `log_cursor.rs`. In other crates: `manager/core/src/task.rs`.
 
 pub mod assignment;
 pub mod generic;
+pub mod listening;
 pub mod log_cursor;
 pub mod origin;
 pub mod placement;
@@ -27,6 +28,7 @@ use crate::network::endpoint::Port;
 use crate::network::{Attachment, AttachmentSpec};
 use crate::service::pre_deploy::Step;
 use crate::standalone::settings::StandaloneSettings;
+use crate::task::listening::{AwaitedPorts, Listening};
 use crate::task::origin::Origin;
 use crate::task::placement::Placement;
 use crate::task::policy::RestartPolicy;
@@ -153,6 +155,8 @@ pub struct Task {
     /// Task in the same slot that this one replaces because of a drain or an update, and that is stopped once this one
     /// runs; empty: none.
     pub relieves: TaskId,
+    /// Ports on which the task must listen before it counts as running. Written at its creation.
+    pub awaited: Option<Box<AwaitedPorts>>,
     /// Warning about a running task: the data of its volume is on another node. Written by the scheduler.
     pub notice: String,
     /// Generic resources with names that the task has on its node. Written by the scheduler.
@@ -196,6 +200,10 @@ impl TaskStatus {
     pub fn health(&self) -> Option<&HealthStatus> {
         self.container.as_ref()?.health.as_ref()
     }
+    /// Returns the ports on which the program has listened, if its node reports them.
+    pub fn listening(&self) -> Option<&Listening> {
+        self.container.as_ref()?.listening.as_deref()
+    }
     /// True if only early health checks have succeeded.
     pub fn is_provisional(&self) -> bool {
         self.health().is_some_and(|health| health.is_provisional)
@@ -225,6 +233,8 @@ pub struct ContainerStatus {
     pub attachments: Vec<Attachment>,
     /// TCP ports that the image exposes.
     pub exposed: Vec<u16>,
+    /// Ports on which the program has listened; none: the task has no network, or its node does not report them.
+    pub listening: Option<Box<Listening>>,
     /// Paths at which the image declares a volume.
     pub image_volumes: Vec<String>,
     /// Result of the health checks; none: the container has no check.
@@ -293,6 +303,22 @@ impl Task {
     /// True if the task runs, and is about to stop on request or because it is unhealthy.
     pub fn is_stopping(&self) -> bool {
         self.status.state == TaskState::Running && (!self.is_wanted() || self.status.is_unhealthy())
+    }
+    /// True if the task runs and stays, as far as the managers can know.
+    pub fn is_up(&self) -> bool {
+        self.status.state == TaskState::Running
+            && !self.is_stopping()
+            && self.status.reason != TaskReason::NodeDown
+    }
+    /// True if the task is up, and has passed its health check or was seen to listen.
+    pub fn accepts_connections(&self) -> bool {
+        let listens = self.status.listening().is_some_and(|listening| listening.is_open);
+        self.is_up() && (listens || self.status.health().is_some())
+    }
+    /// True if the task has no health check, and its node reports that it has not listened yet. It gets no connections
+    /// while another task of its service [accepts them](Task::accepts_connections).
+    pub fn is_closed(&self) -> bool {
+        self.status.health().is_none() && self.status.listening().is_some_and(|listening| !listening.is_open)
     }
     /// True if the task should run, now or later.
     pub fn is_wanted(&self) -> bool {

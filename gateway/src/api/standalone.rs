@@ -96,7 +96,7 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let request = v1::CreateContainerRequest { container: Some(container) };
     let created = match given.is_empty() {
         true => Box::pin(create_nameless(daemon, request)).await?,
-        false => daemon.standalone().create_container(request).await?.into_inner(),
+        false => Box::pin(daemon.standalone().create_container(request)).await?.into_inner(),
     };
     warnings.extend(created.warnings);
     Ok(reply::created(&json!({"Id": created.container_id, "Warnings": warnings})))
@@ -126,7 +126,7 @@ async fn create_nameless(
 ) -> Outcome<v1::CreateContainerResponse> {
     let mut left = NAMES_TRIED;
     loop {
-        match daemon.standalone().create_container(request.clone()).await {
+        match Box::pin(daemon.standalone().create_container(request.clone())).await {
             Err(e) if e.code() == tonic::Code::Aborted && left > 0 => left -= 1,
             created => return Ok(created?.into_inner()),
         }

@@ -5,9 +5,10 @@
 //! Never:   chooses a node.
 //! Start:   [`rules`].
 //!
-//! Files in reading order: `rules.rs`, `enforcer.rs`, `succession.rs`, `restart.rs`, `backoff.rs`, `reaper.rs`. In other
+//! Files in reading order: `rules.rs`, `enforcer.rs`, `succession.rs`, `awaited.rs`, `restart.rs`, `backoff.rs`, `reaper.rs`. In other
 //! crates: `types/src/task.rs`, `worker/core/src/step.rs`.
 
+pub(crate) mod awaited;
 mod backoff;
 pub mod enforcer;
 pub mod reaper;

@@ -291,7 +291,7 @@ pub(super) fn ports(ports: Vec<v1::Port>) -> Result<Vec<Port>, Malformed> {
     ports.map_err(|e| e.within("ports"))
 }
 
-fn to_wire(protocol: Protocol) -> WireProtocol {
+pub(super) fn to_wire(protocol: Protocol) -> WireProtocol {
     match protocol {
         Protocol::Tcp => WireProtocol::Tcp,
         Protocol::Udp => WireProtocol::Udp,
@@ -299,7 +299,7 @@ fn to_wire(protocol: Protocol) -> WireProtocol {
     }
 }
 
-fn from_wire(number: i32) -> Result<Protocol, Malformed> {
+pub(super) fn from_wire(number: i32) -> Result<Protocol, Malformed> {
     let protocol = WireProtocol::try_from(number).map_err(|e| Malformed::new("protocol", e))?;
     Ok(match protocol {
         WireProtocol::Tcp => Protocol::Tcp,

@@ -9,6 +9,7 @@ use swarm_types::standalone::isolation::Isolation;
 use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::generic::NamedResource;
+use swarm_types::task::listening::{AwaitedPorts, Listening};
 use swarm_types::task::placement::{Constraint, Placement, Platform, Subject};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::resources::{Limits, Requirements, Resources};
@@ -205,6 +206,7 @@ pub(super) fn without_spec(t: &Task) -> v1::Task {
         start_after_ms: t.start_after.0,
         attachments: t.attachments.iter().map(Into::into).collect(),
         relieves_id: t.relieves.to_string(),
+        awaited: t.awaited.as_deref().map(Into::into),
         notice: t.notice.clone(),
         named_resources: t.named_resources.iter().map(Into::into).collect(),
         default_log: t.default_log.as_deref().map(Into::into),
@@ -245,6 +247,7 @@ pub(super) fn with_spec(t: v1::Task, spec: Arc<TaskSpec>) -> Result<Task, Malfor
         start_after: Timestamp(t.start_after_ms),
         attachments: attachments(t.attachments)?,
         relieves: id(&t.relieves_id, "relieves_id")?,
+        awaited: t.awaited.map(AwaitedPorts::try_from).transpose()?.map(Box::new),
         notice: t.notice,
         named_resources: t.named_resources.into_iter().map(Into::into).collect(),
         default_log: t.default_log.map(|log| Arc::new(log.into())),
@@ -282,6 +285,7 @@ impl From<&TaskStatus> for v1::TaskStatus {
                 attachments: c.attachments.iter().map(Into::into).collect(),
                 health: c.health.as_ref().map(Into::into),
                 exposed: c.exposed.iter().copied().map(u32::from).collect(),
+                listening: c.listening.as_deref().map(Into::into),
                 without_userns: c.without_userns.clone(),
                 image_volumes: c.image_volumes.clone(),
             }),
@@ -340,6 +344,7 @@ fn container_status(c: v1::ContainerStatus) -> Result<ContainerStatus, Malformed
         attachments: attachments(c.attachments).map_err(|e| e.within("container"))?,
         health: c.health.map(HealthStatus::try_from).transpose()?,
         exposed: port_numbers(c.exposed)?,
+        listening: c.listening.map(Listening::try_from).transpose()?.map(Box::new),
         without_userns: c.without_userns,
         image_volumes: c.image_volumes,
     })

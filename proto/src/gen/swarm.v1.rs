@@ -2199,6 +2199,50 @@ pub struct Task {
     /// The cluster's default log driver when the task was scheduled. Absent if there was none, or the spec names a driver.
     #[prost(message, optional, tag = "1131")]
     pub default_log: ::core::option::Option<LogDriver>,
+    /// Ports on which the task must listen before it counts as running, unless it has a health check.
+    #[prost(message, optional, tag = "17")]
+    pub awaited: ::core::option::Option<AwaitedPorts>,
+}
+/// Ports on which the predecessor of a task has listened.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AwaitedPorts {
+    #[prost(message, optional, tag = "1")]
+    pub ports: ::core::option::Option<DeclaredPorts>,
+    /// True if the task fails when the target of a route stays closed.
+    #[prost(bool, tag = "2")]
+    pub is_required: bool,
+}
+/// Ports of a task that its service or its image declares, at most 16 of each kind.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclaredPorts {
+    /// Published ports, each for its target.
+    #[prost(message, repeated, tag = "1")]
+    pub published: ::prost::alloc::vec::Vec<declared_ports::Published>,
+    /// Domains with their paths, each for its target.
+    #[prost(string, repeated, tag = "2")]
+    pub domains: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// TCP ports that the image exposes, and to which no published port or domain leads.
+    #[prost(uint32, repeated, tag = "3")]
+    pub exposed: ::prost::alloc::vec::Vec<u32>,
+}
+/// Nested message and enum types in `DeclaredPorts`.
+pub mod declared_ports {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Published {
+        #[prost(enumeration = "super::port::Protocol", tag = "1")]
+        pub protocol: i32,
+        #[prost(uint32, tag = "2")]
+        pub number: u32,
+    }
+}
+/// What a node has seen of a task's sockets since its start.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListeningStatus {
+    /// True if the task has listened on the target of a published port or domain, or on any port if there is none.
+    #[prost(bool, tag = "1")]
+    pub is_open: bool,
+    #[prost(message, optional, tag = "2")]
+    pub ports: ::core::option::Option<DeclaredPorts>,
 }
 /// A single generic resource, such as one GPU.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2385,6 +2429,9 @@ pub struct ContainerStatus {
     /// Paths at which the image declares a volume.
     #[prost(string, repeated, tag = "1040")]
     pub image_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if the task has no network. Nodes before 0.6.0 never set it.
+    #[prost(message, optional, tag = "9")]
+    pub listening: ::core::option::Option<ListeningStatus>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealthStatus {

@@ -241,6 +241,9 @@ pub static TABLE: &[Row] = &[
     harmless(7, "TaskStatus.confirmed_at_ms"),
     harmless(7, "TaskStatus.unhealthy_since_ms"),
     harmless(7, "TaskStatus.Reason.KILLED"),
+    // Without these, a task counts as running after ten seconds at most.
+    harmless(7, "ContainerStatus.listening"),
+    harmless(7, "Task.awaited"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -163,7 +163,7 @@ pub struct TaskEndpoint {
     pub addrs: Vec<IpAddr>,
     /// True if the task runs and is not being stopped: new connections and DNS answers include it.
     pub serving: bool,
-    /// True if the task is starting: only tasks of its own service can resolve its name.
+    /// True if the task is starting, or does not listen yet: only tasks of its own service can resolve its name.
     pub starting: bool,
     /// True if this node has cleared `serving` because it cannot reach the task's node. Managers never send it.
     pub avoided: bool,

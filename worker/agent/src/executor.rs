@@ -51,6 +51,7 @@ use swarm_types::id::{DataId, NodeId, TaskId};
 use swarm_types::node::NodeDescription;
 use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::listening::Listening;
 use swarm_types::task::resources::Limits;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::time::Timestamp;
@@ -100,6 +101,11 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Returns why a starting container does not count as running yet: it has no lease, or its program is not ready.
     fn obstacle(&self, _task: TaskId) -> Option<String> {
+        None
+    }
+
+    /// Returns the ports on which a task listens now; `None` if it does not run, or has no network.
+    fn listening(&self, _: &Task) -> Option<Listening> {
         None
     }
 

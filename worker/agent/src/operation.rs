@@ -1,5 +1,6 @@
 //! Runs one operation of one task through the executor, until it ends or is cancelled.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +10,17 @@ use swarm_types::id::TaskId;
 use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
 use swarm_worker_core::agent::Input;
+use swarm_worker_core::serving::pause_while_running;
 use swarm_worker_core::step::{Failure, Op, Outcome};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::executor::{ExecError, Executor, FoundState, Missing};
 use crate::task_containers::TaskContainers;
 
-/// Channel for [`Input::Waits`].
+/// Channel for [`Input::Waits`] and [`Input::Listens`].
 pub(crate) type Waits = mpsc::UnboundedSender<Input>;
 
 /// Interval for querying why a task does not count as running yet.
@@ -59,7 +62,11 @@ async fn execute(executor: Arc<dyn Executor>, task: &Task, op: Op, waits: &Waits
     let outcome = match op {
         Op::Prepare => executor.prepare(task).await.map(|()| Outcome::Done),
         Op::Start => start(&*executor, task, waits).await,
-        Op::Wait => executor.wait(task.id).await.map(Outcome::Ended),
+        Op::Wait => tokio::select! {
+            biased;
+            ended = executor.wait(task.id) => ended.map(Outcome::Ended),
+            never = watch_ports(&*executor, task, waits) => match never {},
+        },
         Op::Shutdown => executor.shutdown(task.id).await.map(Outcome::Ended),
         Op::Remove => executor.remove(task.id).await.map(|()| Outcome::Done),
     };
@@ -95,6 +102,21 @@ async fn start(executor: &dyn Executor, task: &Task, waits: &Waits) -> Result<Ou
         return Ok(Outcome::Started(container));
     }
     Ok(Outcome::EndedAtOnce(container, executor.wait(task.id).await?))
+}
+
+/// Reports the ports that a running task opens, for its connections and for its successor. Never returns.
+async fn watch_ports(executor: &dyn Executor, task: &Task, waits: &Waits) -> Infallible {
+    let began = Instant::now();
+    let mut last = task.status.listening().cloned();
+    while !task.attachments.is_empty() {
+        let is_open = last.as_ref().is_some_and(|last| last.is_open);
+        tokio::time::sleep(pause_while_running(began.elapsed(), is_open)).await;
+        if let Some(seen) = executor.listening(task).filter(|seen| last.as_ref() != Some(seen)) {
+            last = Some(seen.clone());
+            let _gone = waits.send(Input::Listens(task.id, seen));
+        }
+    }
+    std::future::pending().await
 }
 
 fn failed(temporary: bool, err: String) -> Outcome {

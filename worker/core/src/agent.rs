@@ -14,6 +14,7 @@ use swarm_types::data::DataObject;
 use swarm_types::id::{DataId, Seed, SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworkSet, NetworksMessage};
 use swarm_types::task::assignment::AssignmentsMessage;
+use swarm_types::task::listening::Listening;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
@@ -62,6 +63,8 @@ pub enum Input {
     Waits(TaskId, String, Option<Box<swarm_types::task::ContainerStatus>>),
     /// A task's health check has this result.
     Checked(TaskId, HealthStatus),
+    /// A running task listens on these ports.
+    Listens(TaskId, Listening),
     /// The dispatcher has confirmed these states.
     Reported(Vec<(TaskId, TaskState)>),
     /// This node leaves the cluster: stop and remove everything. [`Agent::is_idle`] is true when that is done.
@@ -189,6 +192,7 @@ impl Agent {
                 BTreeSet::new()
             }
             Input::Checked(task, health) => self.observed(task, |entry| entry.checked(health), &mut out),
+            Input::Listens(task, seen) => self.observed(task, |entry| entry.listens(seen), &mut out),
             Input::Reported(states) => {
                 self.reporter.taken(&states);
                 BTreeSet::new()

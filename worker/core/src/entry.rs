@@ -11,6 +11,7 @@ use std::time::Duration;
 use swarm_types::container::health::HealthStatus;
 use swarm_types::defaults::WITHDRAW_TIMEOUT;
 use swarm_types::id::TaskId;
+use swarm_types::task::listening::Listening;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
@@ -246,12 +247,26 @@ impl Entry {
         true
     }
 
+    /// Adds the ports on which a running task listens. True if the status changed.
+    pub(crate) fn listens(&mut self, seen: Listening) -> bool {
+        let mut status = self.task.status.clone();
+        let runs = status.state == TaskState::Running;
+        let Some(container) = status.container.as_mut().filter(|_| runs) else { return false };
+        container.listening.get_or_insert_default().merge(seen);
+        let is_changed = status != self.task.status;
+        if is_changed {
+            self.set(status);
+        }
+        is_changed
+    }
+
     /// True if this node knows more of the task than a status of the managers says.
     pub(crate) fn is_ahead_of(&self, theirs: &TaskStatus) -> bool {
         let own = &self.task.status;
         let both_run = own.state == TaskState::Running && theirs.state == TaskState::Running;
-        own.state > theirs.state
-            || both_run && own.health().is_some_and(|health| must_report(theirs.health(), health))
+        let has_other_health = own.health().is_some_and(|health| must_report(theirs.health(), health));
+        let has_other_ports = own.listening().is_some() && own.listening() != theirs.listening();
+        own.state > theirs.state || both_run && (has_other_health || has_other_ports)
     }
 
     /// Stores why the task has to wait for an earlier one, or that it does not any more. True if the status changed.

@@ -28,6 +28,7 @@ pub mod image_config;
 pub mod layer_offer;
 mod pace;
 pub mod pool;
+pub mod serving;
 pub mod standalone;
 pub mod template;
 

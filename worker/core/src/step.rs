@@ -207,6 +207,8 @@ pub fn after(task: &Task, op: Op, outcome: &Outcome, now: Timestamp) -> Option<T
 pub fn found(task: &Task, found: &Found, now: Timestamp) -> Option<TaskStatus> {
     match &found.state {
         FoundState::Created => None,
+        // It is started again, which waits for its ports.
+        FoundState::Running if task.awaited.is_some() && found.container.health.is_none() => None,
         FoundState::Running => {
             let mut status = advance(task, TaskState::Running, now)?;
             status.container = Some(found.container.clone());

@@ -82,6 +82,7 @@ use swarm_types::id::{DataId, NodeId, TaskId};
 use swarm_types::node::NodeDescription;
 use swarm_types::standalone::kernel_limits::KernelLimits;
 use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_types::task::listening::Listening;
 use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_worker_agent::executor::{
@@ -102,6 +103,7 @@ use etc_files::EtcFiles;
 use health::HealthChecks;
 use images::NodeImages;
 use lease::NodeLeases;
+use listening::ClosedPorts;
 use networks::NodeNetworks;
 pub use open::{ExecutorError, Settings};
 pub use sockets::viewer_socket;
@@ -125,6 +127,7 @@ pub struct RuntimeExecutor {
     networks: NodeNetworks,
     volumes: NodeVolumes,
     health: HealthChecks,
+    closed_ports: ClosedPorts,
     leases: NodeLeases,
     forwarder: LogForwarder,
     /// `None` if containers get no SELinux labels.
@@ -173,7 +176,13 @@ impl Executor for RuntimeExecutor {
         Box::pin(self.start(task))
     }
     fn obstacle(&self, task: TaskId) -> Option<String> {
-        self.leases.obstacle(task).or_else(|| self.health.obstacle(task))
+        self.leases
+            .obstacle(task)
+            .or_else(|| self.health.obstacle(task))
+            .or_else(|| self.closed_ports.obstacle(task))
+    }
+    fn listening(&self, task: &Task) -> Option<Listening> {
+        self.listening(task)
     }
     fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError> {
         self.inspect(task)

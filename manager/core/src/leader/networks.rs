@@ -1,5 +1,6 @@
 //! Tests of network configuration on nodes, and of tasks that are withdrawn from it before they stop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::container::health::{HealthState, HealthStatus};
@@ -9,6 +10,8 @@ use swarm_types::network::endpoint::EndpointMode;
 use swarm_types::network::set::NetworkSet;
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces, StandaloneRequest};
+use swarm_types::task::Task;
+use swarm_types::task::listening::Listening;
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
@@ -153,6 +156,29 @@ fn the_node_of_an_unhealthy_task_learns_when_every_node_has_taken_it_out() {
     agree(&mut cluster, "n2");
     cluster.pass_time(1, &["n1", "n2"]);
     assert_eq!(confirmed(&cluster), 1);
+}
+
+#[test]
+fn a_task_that_does_not_listen_gets_no_connections_while_another_does() {
+    let (mut cluster, web) = served();
+    let mut report = |slot: u64, change: &dyn Fn(&mut Task)| {
+        cluster.command(|draft, _| {
+            let mut task = Task::clone(draft.tasks_of_service(&web).find(|task| task.slot == slot).unwrap());
+            change(&mut task);
+            draft.put_task(task);
+            Ok(())
+        });
+        cluster.pass_time(1, &["n1", "n2"]);
+        sends_to(&cluster, "n1").into_iter().collect::<BTreeSet<_>>()
+    };
+    let listens = |is_open| {
+        let listening = Some(Box::new(Listening { is_open, ..Listening::default() }));
+        move |task: &mut Task| task.status.container.get_or_insert_default().listening.clone_from(&listening)
+    };
+    assert_eq!(report(1, &listens(false)).len(), 2, "nothing is known of the other");
+    assert_eq!(report(2, &listens(false)).len(), 2, "none listens");
+    assert_eq!(report(2, &listens(true)), ["10.0.0.3".to_owned()].into());
+    assert_eq!(report(2, &|task| task.status.state = TaskState::Failed), ["10.0.0.2".to_owned()].into());
 }
 
 #[test]

@@ -22,6 +22,7 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::release::{self, Purpose};
 use crate::store::{SlotKey, View};
+use crate::task::awaited;
 
 /// Largest number of ids that are generated to find one that sorts after another.
 const LATER_IDS: usize = 1000;
@@ -133,6 +134,7 @@ fn replacement(
 ) -> Task {
     let purpose = if why == Reason::SpecChanged { Purpose::Rollout } else { Purpose::Replace(old) };
     let mut task = new_task(view, service, key_of(old), purpose, start, ctx);
+    task.awaited = awaited::by_successor(view, service, old, why);
     if task.spec_version != service.spec_version {
         task.service_annotations = old.service_annotations.clone();
     }

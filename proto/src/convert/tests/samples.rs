@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_types::task::listening::{AwaitedPorts, DeclaredPorts, Listening, Route};
 
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Receiver, Trouble};
 use swarm_types::container::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
@@ -323,6 +324,10 @@ pub(super) fn full_task() -> Task {
     task.named_resources = vec![NamedResource { kind: "gpu".into(), name: "GPU-1".into() }];
     task.default_log =
         Some(Arc::new(LogDriver { name: "fluentd".into(), options: [("tag".into(), "x".into())].into() }));
+    let routes =
+        [Route::Port { protocol: Protocol::Udp, published: 53 }, Route::Domain("a.example/api".into())];
+    let ports = DeclaredPorts { routes: routes.into(), exposed: [443].into() };
+    task.awaited = Some(Box::new(AwaitedPorts { ports: ports.clone(), is_required: true }));
     task.status = TaskStatus {
         state: TaskState::Failed,
         at: Timestamp(1),
@@ -358,6 +363,7 @@ pub(super) fn full_task() -> Task {
                 is_provisional: true,
             }),
             exposed: vec![80, 443],
+            listening: Some(Box::new(Listening { is_open: true, ports })),
             image_volumes: vec!["/data".into()],
         }),
     };

@@ -130,6 +130,13 @@ impl TaskEndpoint {
         Self::needed(task, service, node, network)
     }
 
+    /// Returns the endpoint for a service in which `others_accept` connections or not: see [`Task::is_closed`].
+    #[must_use]
+    pub fn among_others(self, task: &Task, others_accept: bool) -> Self {
+        let is_withheld = self.serving && others_accept && task.is_closed();
+        Self { serving: self.serving && !is_withheld, starting: self.starting || is_withheld, ..self }
+    }
+
     /// Does the same as [`TaskEndpoint::of`] for a task whose service nodes need in any case.
     pub fn needed(
         task: &Task,

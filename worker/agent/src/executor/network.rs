@@ -195,8 +195,8 @@ pub trait TaskNetworks: NetworkService {
     fn detach(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>>;
     /// Returns what [`TaskNetworks::attach`] created for a task; the default if it created nothing.
     fn links(&self, task: TaskId) -> TaskLinks;
-    /// Returns the ports that a service publishes on all nodes (ingress mode), and those of its domains.
-    fn published(&self, service: ServiceId) -> Vec<Port>;
+    /// Returns the node's current network set.
+    fn set(&self) -> Arc<NetworkSet>;
     /// Starts the IPv6 relays that the task's program needs. Called before the task is reported as running, from when on it
     /// gets clients.
     fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()>;
@@ -265,8 +265,8 @@ impl TaskNetworks for NoNetworks {
     fn start_relays(&self, _: TaskId, _: ServiceId) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
-    fn published(&self, _: ServiceId) -> Vec<Port> {
-        Vec::new()
+    fn set(&self) -> Arc<NetworkSet> {
+        Arc::default()
     }
     fn keep_only<'a>(&'a self, _: &'a BTreeSet<TaskId>) -> BoxFuture<'a, Result<(), ExecError>> {
         Box::pin(std::future::ready(Ok(())))

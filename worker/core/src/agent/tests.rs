@@ -522,6 +522,19 @@ fn the_confirmation_and_the_loss_of_health_are_reported_also_to_the_next_leader(
     assert_eq!(effects, "persist a=running; cancel a; report a=running", "no network needs a withdrawal");
 }
 
+#[test]
+fn a_port_that_opens_later_is_reported_once_and_also_to_the_next_leader() {
+    let listens = |is_open| Input::Listens("a".into(), Listening { is_open, ..Listening::default() });
+    let mut b = Bench::new().connected().running("a");
+    assert_eq!(b.does(listens(false)), "persist a=running; report a=running");
+    b.taken("a", TaskState::Running);
+    let stored = Task::clone(b.agent.task("a".into()).unwrap().task());
+    assert_eq!(b.does(listens(true)), "persist a=running; report a=running");
+    b.taken("a", TaskState::Running);
+    assert_eq!([b.does(listens(true)), b.does(listens(false))], ["", ""]);
+    assert_eq!(b.assigned(set(2, &[stored])), "report a=running");
+}
+
 /// Returns a node whose task on a network has just turned unhealthy, and that task.
 fn with_unhealthy_task() -> (Bench, Task) {
     let mut b = Bench::new().connected();

@@ -190,11 +190,20 @@ fn an_earlier_kill_of_a_child_is_not_the_cause_of_an_exit() {
 fn a_kill_after_the_grace_period_is_shown_with_the_options_that_help() {
     let stopped = |seconds| {
         let exit = Exit { killed_after: Some(Duration::from_secs(seconds)), ..exit(KILLED) };
-        let task = task(TaskState::Running, TaskState::Shutdown);
+        let task = task(Shutdown, Running);
         after(&task, Op::Shutdown, &Outcome::Ended(exit), Timestamp(1)).unwrap()
     };
     let status = stopped(10);
     assert_eq!((status.state, status.reason), (TaskState::Shutdown, TaskReason::Killed));
     assert!(status.err.starts_with("killed after the grace period of 10s: raise --stop-grace-period"));
     assert_eq!(stopped(0).err, "");
+}
+
+#[test]
+fn the_next_daemon_goes_on_waiting_for_the_ports_of_a_task() {
+    let runs = Found { container: ContainerStatus::default(), state: FoundState::Running };
+    let mut task = task(Running, Accepted);
+    assert_eq!(found(&task, &runs, Timestamp(1)).map(|status| status.state), Some(Running));
+    task.awaited = Some(Box::default());
+    assert_eq!(found(&task, &runs, Timestamp(1)), None);
 }

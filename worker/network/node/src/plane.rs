@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_types::domain::Domain;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
-use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::{NodeNetworks, bridge};
 use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
@@ -362,19 +361,16 @@ impl TaskNetworks for DataPlane {
         }
     }
 
-    fn published(&self, service: ServiceId) -> Vec<Port> {
-        let set = self.set.borrow();
-        let found = set.ingress().and_then(|ingress| ingress.services.get(&service));
-        let domains =
-            found.iter().flat_map(|service| &service.domains).filter(|d| d.port != 0 && !d.is_from_label);
-        let of_domains = domains.map(|domain| Port { target: domain.port, ..Port::default() });
-        found.iter().flat_map(|service| &service.ports).copied().chain(of_domains).collect()
+    fn set(&self) -> Arc<NetworkSet> {
+        Arc::clone(&self.set.borrow())
     }
 
     fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let has_own_ports = self.tasks.borrow().get(&task).is_some_and(|local| !local.ports.is_empty());
-            if has_own_ports || !self.published(service).is_empty() {
+            let set = self.set();
+            let endpoint = set.ingress().and_then(|ingress| ingress.services.get(&service));
+            if has_own_ports || endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty()) {
                 // The engine ends only with the daemon.
                 drop(self.run(|reply| Command::StartRelays(task, service, reply)).await);
             }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use swarm_sys::lock;
 use swarm_types::container::ContainerNetwork;
-use swarm_types::id::{ServiceId, TaskId};
+use swarm_types::id::TaskId;
 use swarm_types::network::Attachment;
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::is_of_node;
@@ -104,11 +104,6 @@ impl NodeNetworks {
 
     pub(super) fn links(&self, task: TaskId) -> TaskLinks {
         self.service.links(task)
-    }
-
-    /// Returns the ports that a service publishes on all nodes.
-    pub(super) fn published(&self, service: ServiceId) -> Vec<Port> {
-        self.service.published(service)
     }
 
     /// Removes the connections of a container. Succeeds if there are none.

@@ -149,6 +149,7 @@ impl RuntimeExecutor {
             selinux: None,
             node,
             health: HealthChecks::new(containers.clone()),
+            closed_ports: super::ClosedPorts::default(),
             leases: super::NodeLeases::new(containers.tasks.clone()),
             containers,
             images,

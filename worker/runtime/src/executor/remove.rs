@@ -24,6 +24,7 @@ impl RuntimeExecutor {
         self.data.remove(&id).map_err(temporary)?;
         self.volumes.blocking(move |volumes| volumes.remove_of(&id)).await?;
         self.health.forget(task);
+        self.closed_ports.forget(task);
         Ok(())
     }
 }

@@ -18,26 +18,41 @@ impl RuntimeExecutor {
         };
         if let Ok(container) = &mut started {
             container.security = self.security_labels(task.id.as_str());
-        }
-        match &mut started {
-            Err(ExecError::Fatal(_) | ExecError::Missing(..)) => self.release(task.id).await,
-            Ok(container) if container.pid == 0 => {}
             // As in Docker, a container of `docker run` counts as running at once.
-            Ok(_) if task.is_standalone() => {}
-            Ok(container) => {
-                let is_ready = match self.health.check(task.id) {
-                    Some(check) => self.health.until_healthy(task.id, check, container).await,
-                    None => task.attachments.is_empty() || self.until_serves(task, container).await,
-                };
-                if is_ready {
-                    self.networks.service.start_relays(task.id, task.service).await;
-                } else {
-                    container.pid = 0;
-                }
+            if container.pid != 0 && !task.is_standalone() {
+                started = self.until_ready(task, std::mem::take(container)).await;
             }
-            Err(ExecError::Temporary(_)) => {}
+        }
+        if matches!(started, Err(ExecError::Fatal(_) | ExecError::Missing(..))) {
+            self.release(task.id).await;
         }
         started
+    }
+
+    /// Waits until a task counts as running. Its container has no process if it has ended before.
+    async fn until_ready(
+        &self,
+        task: &Task,
+        mut container: ContainerStatus,
+    ) -> Result<ContainerStatus, ExecError> {
+        let is_ready = match self.health.check(task.id) {
+            Some(check) => {
+                let is_healthy = self.health.until_healthy(task.id, check, &mut container).await;
+                container.listening = self.listening(task).map(Box::new);
+                is_healthy
+            }
+            None if task.attachments.is_empty() => true,
+            None => {
+                container.listening = self.until_serves(task, container.pid).await?.map(Box::new);
+                container.listening.is_some()
+            }
+        };
+        if is_ready {
+            self.networks.service.start_relays(task.id, task.service).await;
+        } else {
+            container.pid = 0;
+        }
+        Ok(container)
     }
 
     /// Starts the program, unless it was started before.

@@ -346,9 +346,11 @@ impl World<'_> {
 
     /// Returns the tasks that receive new connections on a network, with the settings that nodes receive for them.
     pub(super) fn serving(&self, network: &Network) -> Serving<'_> {
+        let others_accept = self.tasks.iter().any(Task::accepts_connections);
         let told = |task: &Task| {
             let node = self.nodes.iter().find(|node| node.id == task.node);
-            TaskEndpoint::of(task, Some(self.service), node, network).filter(|told| told.serving)
+            let endpoint = TaskEndpoint::of(task, Some(self.service), node, network)?;
+            Some(endpoint.among_others(task, others_accept)).filter(|endpoint| endpoint.serving)
         };
         self.tasks.iter().filter_map(|task| Some((task, Arc::new(told(task)?)))).collect()
     }

@@ -53,6 +53,7 @@ pub(super) fn of_slot(query: &Query<'_>, service: &Service, task: &Task) -> Vec<
     let slot = Slot::read(query.view, &task.service, key_of(task));
     let all = [
         delay(query, service, &slot, task),
+        withheld(query.view, task),
         history::end(query, service, &slot, task),
         history::beginning(query, service, &slot, task),
         placement(query.view, task),
@@ -105,6 +106,14 @@ fn delay(query: &Query<'_>, service: &Service, slot: &Slot, task: &Task) -> Opti
     };
     let text = format!("{} on {node} since {}: {reason}", status.state, minute(status.at));
     Some(Finding::new(topic, &name, text))
+}
+
+/// Returns why a running task gets no connections.
+fn withheld(view: &View, task: &Task) -> Option<Finding> {
+    let others_accept = || view.tasks_of_service(&task.service).any(|other| other.accepts_connections());
+    let text = "gets no connections: it does not listen yet, and other tasks do";
+    (task.is_up() && task.is_closed() && others_accept())
+        .then(|| Finding::new(Topic::State, &task_name(view, task), text.to_owned()))
 }
 
 /// Returns why the scheduler chose the node of a task.

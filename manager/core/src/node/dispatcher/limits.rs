@@ -15,6 +15,7 @@ use swarm_types::network::set::NetworkReport;
 use swarm_types::network::{Attachment, NetworkConfig};
 use swarm_types::node::{NetworkDescription, NodeDescription};
 use swarm_types::standalone::StandaloneRequest;
+use swarm_types::task::listening::{DeclaredPorts, Listening, Route};
 use swarm_types::task::{ContainerStatus, TaskStatus};
 
 /// A field of a message exceeds its limit.
@@ -141,6 +142,7 @@ pub fn status(mut sent: TaskStatus) -> Result<TaskStatus, TooLarge> {
             attachments,
             health,
             exposed,
+            listening,
             without_userns,
             image_volumes,
         } = container;
@@ -155,6 +157,7 @@ pub fn status(mut sent: TaskStatus) -> Result<TaskStatus, TooLarge> {
         }
         items("ports", ports.len(), PORTS)?;
         items("exposed", exposed.len(), PORTS)?;
+        bytes("listening", listening.as_deref().map_or(0, listening_size), TEXTS)?;
         bytes("attachments", attachments.iter().map(attachment).sum(), TEXTS)?;
         if let Some(health) = health {
             cut(&mut health.output);
@@ -175,6 +178,7 @@ pub(super) fn size(status: &TaskStatus) -> usize {
             + c.attachments.iter().map(attachment).sum::<usize>()
             + output
             + labels
+            + c.listening.as_deref().map_or(0, listening_size)
             + c.without_userns.len()
             + c.image_volumes.iter().map(String::len).sum::<usize>()
     });
@@ -193,6 +197,12 @@ pub fn report(mut sent: NetworkReport) -> Result<NetworkReport, TooLarge> {
         cut(&mut problem.text);
     }
     Ok(sent)
+}
+
+fn listening_size(listening: &Listening) -> usize {
+    let DeclaredPorts { routes, exposed } = &listening.ports;
+    let text = |route: &Route| if let Route::Domain(domain) = route { domain.len() } else { 0 };
+    (routes.len() + exposed.len()) * ITEM + routes.iter().map(text).sum::<usize>()
 }
 
 fn standalone_size(request: &StandaloneRequest) -> usize {

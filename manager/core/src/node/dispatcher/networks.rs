@@ -8,6 +8,7 @@
 //! A node gets the networks of its tasks, and the ingress network as soon as any service has a port there; the nodes
 //! that take part in the same networks; and its own settings.
 
+mod accepting;
 mod batch;
 mod domains;
 mod keys;

@@ -14,6 +14,7 @@ use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::set::{NetworkChange, NetworkPart, ServiceEndpoint, TaskEndpoint};
 use swarm_types::node::Role;
 
+use super::accepting::Accepting;
 use super::domains::Domains;
 use super::part::{is_placed, peer};
 use super::peers::{PeerChange, PeerSet, Peers};
@@ -55,6 +56,7 @@ pub(super) struct Topology {
     /// Networks of the standalone containers of each node.
     pub(super) standalone: BTreeMap<NodeId, BTreeMap<TaskId, NetworkId>>,
     domains: Domains,
+    accepting: Accepting,
     superseded: BTreeMap<ServiceId, Superseded>,
     dirty: Dirty,
 }
@@ -67,6 +69,8 @@ struct Dirty {
     nodes: BTreeSet<NodeId>,
     /// Entries of [`Topology::superseded`] that may have changed.
     superseded: BTreeSet<ServiceId>,
+    /// Services whose first task accepts connections, or whose last one has ceased to.
+    accepting: BTreeSet<ServiceId>,
     addresses: bool,
 }
 
@@ -101,7 +105,10 @@ impl Topology {
         let mut topology = Topology::default();
         topology.dirty.networks.extend(view.networks().map(|network| network.id));
         topology.dirty.services.extend(view.services().map(|service| service.id));
-        topology.dirty.tasks.extend(view.tasks().filter(|t| !t.attachments.is_empty()).map(|t| t.id));
+        for task in view.tasks().filter(|task| !task.attachments.is_empty()) {
+            topology.dirty.tasks.insert(task.id);
+            topology.accepting.put(task, true);
+        }
         topology.dirty.nodes.extend(view.nodes().map(|node| node.id));
         let _all = topology.refresh(view);
         topology
@@ -125,8 +132,10 @@ impl Topology {
             Object::Service(service) => drop(self.dirty.services.insert(service.id)),
             Object::Task(task) => {
                 self.dirty.superseded.extend(self.superseded.get_key_value(&task.service).map(|(id, _)| *id));
-                if !task.attachments.is_empty() {
-                    self.dirty.tasks.insert(task.id);
+                let has_networks = !task.attachments.is_empty();
+                self.dirty.tasks.extend(has_networks.then_some(task.id));
+                if self.accepting.put(task, has_networks && event.now().is_some()) {
+                    self.dirty.accepting.insert(task.service);
                 }
             }
             Object::Node(node) => drop(self.dirty.nodes.insert(node.id)),
@@ -175,6 +184,8 @@ impl Topology {
             dirty.tasks.extend(tasks.map(|task| task.id));
             self.refresh_service(view, id, &mut delta);
         }
+        let others = dirty.accepting.iter().flat_map(|id| view.tasks_of_service(id));
+        dirty.tasks.extend(others.filter(|task| task.is_closed()).map(|task| task.id));
         for id in &dirty.tasks {
             self.refresh_task(view, id, &mut delta);
         }
@@ -306,7 +317,9 @@ impl Topology {
                     None => TaskEndpoint::of(task, service, node, network),
                 };
                 let is_login = self.domains.logins.contains(&task.service);
-                endpoint.or_else(|| is_login.then(|| TaskEndpoint::needed(task, service, node, network))?)
+                let endpoint = endpoint
+                    .or_else(|| is_login.then(|| TaskEndpoint::needed(task, service, node, network))?)?;
+                Some(endpoint.among_others(task, self.accepting.has(&task.service)))
             });
             put_endpoint(net, network, *id, endpoint, delta);
         }
