@@ -7,6 +7,9 @@ use swarm_tests::hosts::{Hosts, until};
 const RUN: &str =
     "--update-monitor 200ms demo:1 sh -c 'trap \"exit 0\" TERM; touch /tmp/ok; sleep 1000 & wait'";
 
+/// The image exposes a port, so only a program that listens gets early checks.
+const SERVE: &str = "--update-monitor 200ms demo:1 sh -c 'trap \"exit 0\" TERM; httpd -f -h /tmp & wait'";
+
 #[test]
 fn health_checks_of_tasks() {
     let hosts = Hosts::patient(1, 1);
@@ -95,7 +98,7 @@ fn early_success_proves_no_release(h: &Hosts) {
         &format!(
             "service create --network none -q --name c11 --replicas 2 --constraint node.hostname==w1 -e V=a \
              --update-failure-action rollback {check} \
-             --health-retries 1 {RUN}"
+             --health-retries 1 {SERVE}"
         ),
     );
     let old = h.until_running("m1", "c11", 2);

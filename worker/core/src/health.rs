@@ -6,9 +6,12 @@
 //! Start:   [`HealthCheck::of`], [`Health`].
 //!
 //! The rules are Docker's, with early checks in addition: they begin shortly after the start, at growing
-//! intervals, until the first regular check is due. A failed early check does not count. A service that
-//! answers after one second is therefore healthy after one second, not after the default interval of 30
+//! intervals, and continue between the regular checks until the container is healthy. A failed early check does not count. A
+//! service that answers after one second is therefore healthy after one second, not after the default interval of 30
 //! seconds.
+//!
+//! Before Docker's first check, the program of an image that exposes ports must also listen: databases initialize their data
+//! with a temporary server that passes the check, but that others cannot reach.
 //!
 //! An early success is provisional, because the program may break a moment later. The first success from the time of
 //! Docker's first check on, or from 30 seconds if that is earlier, confirms it. Additional checks take place until then.
@@ -26,6 +29,8 @@ const RETRIES: u32 = 3;
 const SHORTEST: Duration = Duration::from_millis(1);
 /// Age of the container at the first early check.
 const FIRST_LOOK: Duration = Duration::from_millis(250);
+/// The pause between early checks doubles up to this time, and then grows slowly, for a start that takes an hour.
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
 /// Age from which a success is never provisional, however long the interval is.
 const LATEST_CONFIRMATION: Duration = Duration::from_secs(30);
 /// Number of characters kept of a check's output, counted from its end.
@@ -92,8 +97,8 @@ pub struct Health {
     last: Duration,
     /// Age of the container when the last check ended that failed to confirm an early success.
     last_unconfirmed: Duration,
-    /// Number of failed early checks.
-    looks: u32,
+    /// Age of the container when the last check ended or was left out.
+    last_look: Duration,
     /// True if a check has succeeded, also under an earlier daemon.
     has_succeeded: bool,
 }
@@ -106,7 +111,7 @@ impl Health {
             status: HealthStatus::default(),
             last: Duration::ZERO,
             last_unconfirmed: Duration::ZERO,
-            looks: 0,
+            last_look: Duration::ZERO,
             has_succeeded: false,
         }
     }
@@ -131,28 +136,42 @@ impl Health {
 
     /// Returns the container's age at the next check.
     pub fn next(&self) -> Duration {
-        let starts = self.status.state == HealthState::Starting;
-        let period = match starts && self.last < self.check.start_period {
-            true => self.check.start_interval,
-            false => self.check.interval,
-        };
-        let regular = self.last.saturating_add(period);
+        let regular = self.next_regular();
         if self.status.is_provisional {
             return regular.min(self.last_unconfirmed.saturating_add(self.confirms_from()));
         }
-        match starts && self.status.failing_streak == 0 && self.last.is_zero() {
-            true => regular.min(FIRST_LOOK.saturating_mul(1 << self.looks.min(20))),
-            false => regular,
+        let pause = self.last_look.clamp(FIRST_LOOK, LOOK_PAUSE).max(self.last_look / 20);
+        let starts = self.status.state == HealthState::Starting;
+        if starts { regular.min(self.last_look.saturating_add(pause)) } else { regular }
+    }
+
+    fn next_regular(&self) -> Duration {
+        let is_in_start_period =
+            self.status.state == HealthState::Starting && self.last < self.check.start_period;
+        self.last.saturating_add(if is_in_start_period {
+            self.check.start_interval
+        } else {
+            self.check.interval
+        })
+    }
+
+    /// Leaves out the check at this age if it is early, and the program [is not reachable](crate::serving::Entrances::is_reachable)
+    /// yet. True if so.
+    pub fn skips(&mut self, age: Duration, is_reachable: impl FnOnce() -> bool) -> bool {
+        let skips =
+            self.status.state == HealthState::Starting && age < self.confirms_from() && !is_reachable();
+        if skips {
+            self.last_look = age;
         }
+        skips
     }
 
     /// Records the result of a check that began and ended at these ages. True if the state changed.
     pub fn checked(&mut self, began: Duration, ended: Duration, checked: Checked) -> bool {
         let before = self.status.state;
         let is_good = checked.exit_code == Some(0);
-        let is_look = before == HealthState::Starting && self.last.is_zero() && began < self.first_regular();
-        if !is_good && is_look {
-            self.looks += 1;
+        self.last_look = ended;
+        if !is_good && before == HealthState::Starting && began < self.next_regular() {
             return false;
         }
         let is_additional = began < self.last.saturating_add(self.check.interval);
@@ -271,6 +290,34 @@ mod tests {
         );
     }
 
+    /// Returns the age at which the start of a program ends, and its state then. It passes its check from `passes` on, and is
+    /// reachable from `listens` on.
+    fn start_of(spec: &HealthSpec, passes: u64, listens: u64) -> (u64, HealthState) {
+        let mut health = Health::new(HealthCheck::of(spec, &HealthSpec::default()).unwrap());
+        loop {
+            let at = health.next();
+            if !health.skips(at, || at >= secs(listens))
+                && health.checked(at, at, ended(i32::from(at < secs(passes))))
+            {
+                return (at.as_secs(), health.status().state);
+            }
+        }
+    }
+
+    #[test]
+    fn a_slow_starter_is_checked_often_and_has_the_time_of_its_regular_checks() {
+        assert_eq!(start_of(&spec(30, 3, 0), 40, 0), (40, HealthState::Healthy));
+        assert_eq!(start_of(&spec(30, 3, 0), 91, 0), (90, HealthState::Unhealthy));
+    }
+
+    #[test]
+    fn an_early_success_needs_a_port_until_the_first_regular_check_or_for_30_seconds() {
+        assert_eq!(start_of(&spec(10, 3, 0), 0, 3), (4, HealthState::Healthy));
+        assert_eq!(start_of(&spec(10, 3, 0), 0, 999), (10, HealthState::Healthy));
+        assert_eq!(start_of(&spec(30, 3, 60), 0, 999), (5, HealthState::Healthy), "the start interval");
+        assert_eq!(start_of(&spec(300, 3, 0), 0, 999), (30, HealthState::Healthy));
+    }
+
     /// Returns the ages of the checks after an early success, until one of these codes has confirmed it.
     fn confirmation(mut health: Health, codes: &[i32]) -> Vec<u64> {
         if health.status().state == HealthState::Starting {
@@ -334,7 +381,8 @@ mod tests {
 
     #[test]
     fn nothing_counts_in_the_start_period_until_it_was_healthy() {
-        let played = play(&spec(5, 1, 12), &[1; 9]);
+        let mut played = play(&spec(5, 1, 12), &[1; 20]);
+        played.truncate(played.iter().position(|(_, state)| *state == HealthState::Unhealthy).unwrap() + 1);
         let (at, state) = *played.last().unwrap();
         assert!(state == HealthState::Unhealthy && at >= secs(12), "{played:?}");
         assert!(

@@ -119,6 +119,12 @@ impl Entrances {
         listening
     }
 
+    /// True if an early health check may count: the image exposes no port, or the task listens on one of them or on a target.
+    pub fn is_reachable(&self, open: &OpenPorts) -> bool {
+        self.exposed.is_empty()
+            || open.iter().any(|port| self.exposed.contains(port) || self.is_target(*port))
+    }
+
     /// Decides on a task without a health check.
     pub fn verdict(&self, task: &Task, open: &OpenPorts, age: Duration) -> Verdict {
         if let Some(verdict) = task.awaited.as_ref().and_then(|awaited| self.awaits(awaited, open, age)) {

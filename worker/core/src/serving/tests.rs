@@ -128,3 +128,10 @@ fn pauses_grow_with_the_age() {
         [1, 8, 50, 400, 1000].map(ms)
     );
 }
+
+#[test]
+fn an_early_health_check_needs_a_declared_port_only_if_the_image_exposes_one() {
+    let is_reachable = |exposed, open| release(&["8080:3000"], exposed).is_reachable(&tcp(open));
+    assert!(is_reachable(&[], &[]) && is_reachable(&[80, 443], &[443]) && is_reachable(&[80], &[3000]));
+    assert!(!is_reachable(&[80], &[]) && !is_reachable(&[80], &[9010]));
+}

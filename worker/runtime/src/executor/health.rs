@@ -28,6 +28,9 @@ const OUTPUT_PATIENCE: Duration = Duration::from_secs(2);
 /// Time for a check to end after SIGTERM. The kernel may block a process that waits for a disk.
 const END_PATIENCE: Duration = Duration::from_secs(5);
 
+/// Returns true if others can reach the program of a container: see [`Health::skips`].
+pub(super) type IsReachable<'a> = &'a (dyn Fn() -> bool + Sync);
+
 /// Last known health of a container.
 #[derive(Debug, Clone)]
 struct Known {
@@ -85,12 +88,13 @@ impl HealthChecks {
         task: TaskId,
         check: HealthCheck,
         container: &mut ContainerStatus,
+        is_reachable: IsReachable<'_>,
     ) -> bool {
         let mut known = Known::from_now(Health::new(check));
         let ended = self.containers.tasks.wait(task.as_str());
         let checked = async {
             while known.state() == HealthState::Starting {
-                self.check_once(&self.containers.tasks, task, &mut known).await;
+                self.check_once(&self.containers.tasks, task, &mut known, is_reachable).await;
             }
         };
         tokio::select! {
@@ -113,30 +117,44 @@ impl HealthChecks {
     }
 
     /// Checks a healthy container until it is unhealthy. The agent stops it then. Never returns.
-    pub(super) async fn watch(&self, task: TaskId) -> std::convert::Infallible {
+    pub(super) async fn watch(
+        &self,
+        task: TaskId,
+        is_reachable: IsReachable<'_>,
+    ) -> std::convert::Infallible {
         let Some(check) = self.check(task) else { return std::future::pending().await };
         if self.containers.standalone.has(task.as_str()) {
             // As in Docker, the health is only shown, and has no other effect.
             let mut known = Known::from_now(Health::new(check));
             self.note(task, known.clone());
             loop {
-                self.check_once(&self.containers.standalone, task, &mut known).await;
+                self.check_once(&self.containers.standalone, task, &mut known, is_reachable).await;
             }
         }
         let since_start =
             self.read(task, Known::clone).filter(|known| known.state() != HealthState::Starting);
         let mut known = since_start.unwrap_or_else(|| Known::from_now(Health::resumed(check)));
         while known.state() == HealthState::Healthy {
-            self.check_once(&self.containers.tasks, task, &mut known).await;
+            self.check_once(&self.containers.tasks, task, &mut known, is_reachable).await;
         }
         self.fail(task, known);
         std::future::pending().await
     }
 
     /// Waits until the next check is due, runs it, and publishes the result.
-    async fn check_once(&self, containers: &Containers, task: TaskId, known: &mut Known) {
+    async fn check_once(
+        &self,
+        containers: &Containers,
+        task: TaskId,
+        known: &mut Known,
+        is_reachable: IsReachable<'_>,
+    ) {
         tokio::time::sleep_until(known.began + known.health.next()).await;
         let at = known.began.elapsed();
+        // Before the check: afterwards, the port may be that of another server than the one that has passed it.
+        if known.health.skips(at, is_reachable) {
+            return;
+        }
         let HealthCheck { command, timeout, .. } = known.health.check();
         let program = ExecConfig { args: command.clone(), ends_whole: true, ..ExecConfig::default() };
         let checked = run(containers, task.as_str(), &program, *timeout).await;

@@ -62,6 +62,13 @@ impl RuntimeExecutor {
         Some(self.entrances(task).listening(&open_ports(&mut SocketTable::of(pid)?)))
     }
 
+    /// True if an early health check of the task may count.
+    pub(super) fn is_reachable(&self, task: &Task) -> bool {
+        let sockets = self.running_pid(task.id).and_then(SocketTable::of);
+        self.entrances(task)
+            .is_reachable(&sockets.map(|mut sockets| open_ports(&mut sockets)).unwrap_or_default())
+    }
+
     fn entrances(&self, task: &Task) -> Entrances {
         Entrances::of(task, &self.networks.service.set(), self.exposed_ports(task.id.as_str()))
     }

@@ -37,7 +37,9 @@ impl RuntimeExecutor {
     ) -> Result<ContainerStatus, ExecError> {
         let is_ready = match self.health.check(task.id) {
             Some(check) => {
-                let is_healthy = self.health.until_healthy(task.id, check, &mut container).await;
+                let is_reachable = || self.is_reachable(task);
+                let is_healthy =
+                    self.health.until_healthy(task.id, check, &mut container, &is_reachable).await;
                 container.listening = self.listening(task).map(Box::new);
                 is_healthy
             }

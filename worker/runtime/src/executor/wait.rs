@@ -1,6 +1,9 @@
 //! Step `wait`: waits for the end of a container, and checks its health meanwhile.
 
+use std::sync::Arc;
+
 use swarm_types::id::TaskId;
+use swarm_types::task::{Task, TaskSpec};
 use swarm_worker_agent::executor::{ExecError, Exit};
 
 use super::{RuntimeExecutor, fatal, temporary};
@@ -8,11 +11,16 @@ use crate::container::WaitError;
 
 impl RuntimeExecutor {
     pub(super) async fn wait(&self, task: TaskId) -> Result<Exit, ExecError> {
+        // Only a standalone container is still starting here, and no route of a service leads to it.
+        let is_reachable = || {
+            let spec = TaskSpec { host_ports: self.networks.links(task).ports, ..TaskSpec::default() };
+            self.is_reachable(&Task { id: task, spec: Arc::new(spec), ..Task::default() })
+        };
         let waited = tokio::select! {
             // A container that has ended, for example one that `start` found unhealthy, is not checked or stopped again.
             biased;
             ended = self.containers.with(task.as_str()).wait(task.as_str()) => ended,
-            never = self.health.watch(task) => match never {},
+            never = self.health.watch(task, &is_reachable) => match never {},
         };
         let ended = match waited {
             Ok(exit) => {
