@@ -11,6 +11,7 @@
 
 mod agent;
 pub mod loss;
+mod outage;
 mod step;
 mod volume;
 
@@ -25,6 +26,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
+pub use outage::Outage;
+use outage::Outages;
 use step::Steps;
 pub use step::{Action, Step};
 
@@ -54,6 +57,8 @@ const MARGIN: Duration = Duration::from_secs(120);
 pub struct Forecast {
     /// The steps, in order.
     pub steps: Vec<Step>,
+    /// The services that a drain would take down.
+    pub outages: Vec<Outage>,
     /// False if the dry run has ended at a limit: further steps would follow.
     pub is_complete: bool,
 }
@@ -71,6 +76,7 @@ pub struct DryRun {
     /// Services that have changed, or whose tasks have.
     services: BTreeSet<ServiceId>,
     steps: Steps,
+    outages: Outages,
     changes: usize,
     /// True if the store has refused a plan: the loops are ahead of it then.
     has_failed: bool,
@@ -90,6 +96,7 @@ impl DryRun {
             unreported,
             services: BTreeSet::new(),
             steps: Steps::new(view.clone()),
+            outages: Outages::default(),
             changes: 0,
             has_failed: false,
             store: Store::from(view),
@@ -130,7 +137,8 @@ impl DryRun {
         let mut steps = self.steps.into_list();
         let is_complete = is_at_rest && !self.has_failed && steps.len() <= MOST_STEPS;
         steps.truncate(MOST_STEPS);
-        Forecast { steps, is_complete }
+        let outages = if is_at_rest { self.outages.into_list(&self.store.view()) } else { Vec::new() };
+        Forecast { steps, outages, is_complete }
     }
 
     /// True while the copy may be changed further.
@@ -142,7 +150,9 @@ impl DryRun {
         let version = self.store.view().version() + 1;
         let events = self.store.apply_owned(version, transaction)?;
         self.changes += events.len();
+        let view = self.store.view();
         for event in &events {
+            self.outages.observe(&view, event);
             self.statuses.observe(event);
             self.loops.iter_mut().for_each(|control_loop| control_loop.observe(event));
             match event.latest() {

@@ -6,10 +6,10 @@
 //! Start:   [`forecast`].
 
 use swarm_types::job::schedule::JobSchedule;
-use swarm_types::node::NodeState;
+use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::pre_deploy::PreDeploy;
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::testing::service;
 use swarm_types::time::schedule::Schedule;
 
@@ -118,7 +118,10 @@ fn a_dry_run_ends_when_its_time_is_over() {
     let (world, web) = world();
     let mut run = DryRun::new(world.view(), world.now, Seed(9));
     run.write(|draft, _| control::service::remove(draft, &web)).unwrap();
-    assert_eq!(run.finish(&|| false), Forecast { steps: Vec::new(), is_complete: false });
+    assert_eq!(
+        run.finish(&|| false),
+        Forecast { steps: Vec::new(), outages: Vec::new(), is_complete: false }
+    );
 }
 
 #[test]
@@ -129,4 +132,26 @@ fn a_dry_run_ends_at_its_limit_of_steps() {
     run.write(|draft, _| update(draft, &web, spec)).unwrap();
     let forecast = run.finish(&|| true);
     assert_eq!((forecast.steps.len(), forecast.is_complete), (MOST_STEPS, false));
+}
+
+#[test]
+fn a_drain_warns_of_the_services_that_will_be_down() {
+    let mut world = Testbed::new(&["w1"]);
+    world.service(service("pair").replicas(2).build());
+    world.service(service("single").build());
+    world.service(service("first").with(|spec, _| spec.update.order = UpdateOrder::StartFirst).build());
+    world.service(service("tied").constraint("node.hostname==w1").build());
+    world.settle(HOUR);
+    world.node(swarm_types::testing::node("w2"));
+    let mut run = DryRun::new(world.view(), world.now, Seed(9));
+    let mut drained = Node::clone(world.view().node(&"w1".into()).unwrap());
+    drained.spec.availability = Availability::Drain;
+    run.write(|draft, _| Ok(draft.put_node(drained))).unwrap();
+    let mut texts = Vec::from_iter(run.finish(&|| true).outages.into_iter().map(|outage| outage.text));
+    texts.sort();
+    let expected = [
+        "service single will be down until its next task runs: all of its tasks stop before that",
+        "service tied will be down: no other node takes its tasks",
+    ];
+    assert_eq!(texts, expected);
 }

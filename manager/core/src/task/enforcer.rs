@@ -7,6 +7,7 @@
 //! Never:   chooses another node; handles tasks that ended by themselves.
 //! Start:   [`Enforcer::plan`].
 
+mod budget;
 pub(crate) mod handover;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ use crate::store::{Event, Object};
 use crate::task::rules::{Unfit, has_closed_port, unfit};
 use crate::task::succession::takes_place;
 use crate::volume::standby::switchover::held_on;
+use budget::Budgets;
 use handover::Step;
 
 /// The control loop. Keeps only the nodes and tasks to check next, and timers for nodes whose tasks are given up after
@@ -53,6 +55,9 @@ pub struct Enforcer {
     dirty_relieved: BTreeSet<TaskId>,
     /// Services with a new update order: it decides whether a task that must leave waits until its reliever runs.
     reordered: BTreeSet<ServiceId>,
+    /// Tasks that wait for their turn to leave, until their service or one of its tasks changes.
+    held: BTreeMap<ServiceId, BTreeSet<TaskId>>,
+    budgets: Budgets,
 }
 
 impl ControlLoop for Enforcer {
@@ -67,9 +72,15 @@ impl ControlLoop for Enforcer {
     }
 
     fn observe(&mut self, event: &Event) {
-        if let Object::Task(task) = event.latest() {
-            self.notice_reliever(task);
-        }
+        let service = match event.latest() {
+            Object::Task(task) => {
+                self.notice_reliever(task);
+                Some(task.service)
+            }
+            Object::Service(service) => Some(service.id),
+            _ => None,
+        };
+        self.dirty_relieved.extend(service.and_then(|id| self.held.remove(&id)).into_iter().flatten());
         match event {
             // The task was lost with its node, or its agent has reported on it again, or a closed port.
             Event::Updated { old: Object::Task(old), new: Object::Task(new) }
@@ -105,6 +116,7 @@ impl ControlLoop for Enforcer {
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
+        self.budgets = Budgets::default();
         while let Some((at, node)) = self.timers.first().copied() {
             if at > ctx.now {
                 break;
@@ -208,15 +220,38 @@ impl Enforcer {
         let node = plan.node(&task.node).cloned();
         let why = unfit(task, node.as_deref()).filter(|why| !stays_for_data(plan, task, *why));
         let concerns_us = why.is_some() || self.relieved.contains(&task.id) || is_lost(task);
-        let is_relieved =
-            concerns_us && task.is_wanted() && task.is_live() && make_room(plan, ctx, task, why);
-        if is_relieved {
-            // A later loop may delete the new reliever in the same plan, and then no event reports it.
-            self.dirty_relieved.insert(task.id);
+        if concerns_us && task.is_wanted() && task.is_live() {
+            self.make_room(plan, ctx, task, why);
         }
         let lost = node.is_none() || gives_up_at(plan, &task.node).is_some_and(|at| at <= ctx.now);
         if lost && task.is_live() {
             orphan(plan, ctx, &task.id, why.unwrap_or(Unfit::Down));
+        }
+    }
+
+    /// Takes the next step for a task that must leave its node, or that has a reliever.
+    fn make_room(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, why: Option<Unfit>) {
+        match handover::next_step(plan, task, why, ctx.now) {
+            Step::Wait => {}
+            Step::Stay => note(plan, task, why),
+            Step::LeaveInTurn { limit, .. } if limit > ctx.now && !self.budgets.allows(plan, task) => {
+                self.held.entry(task.service).or_default().insert(task.id);
+                self.timers.insert((limit, task.node));
+            }
+            Step::Leave(why) | Step::LeaveInTurn { why, .. } => leave(plan, ctx, task, why),
+            Step::LeaveToReliever(reason) => set_desired(plan, task, TaskState::Shutdown, reason),
+            Step::Relieve { why, start } => {
+                note(plan, task, Some(why));
+                if let Some(service) = plan.service(&task.service).cloned() {
+                    put_beside(plan, ctx, &service, task, start, task.attempt, why.reason());
+                }
+                // A later loop may delete the new reliever in the same plan, and then no event reports it.
+                self.dirty_relieved.insert(task.id);
+            }
+            Step::Dismiss(other) => {
+                set_desired(plan, &other, TaskState::Remove, Reason::NodeFits);
+                note(plan, task, None);
+            }
         }
     }
 }
@@ -255,29 +290,6 @@ fn gives_up_at(view: &View, node: &NodeId) -> Option<Timestamp> {
     let node = view.node(node)?;
     let down = node.status.state == NodeState::Down;
     down.then(|| node.status.since.plus(defaults::ORPHAN_AFTER))
-}
-
-/// Takes the next step for a task that must leave its node, or that has a reliever. True if a reliever was created.
-fn make_room(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>, why: Option<Unfit>) -> bool {
-    let step = handover::next_step(plan, task, why, ctx.now);
-    let is_relieved = matches!(step, Step::Relieve { .. });
-    match step {
-        Step::Wait => {}
-        Step::Stay => note(plan, task, why),
-        Step::Leave(why) => leave(plan, ctx, task, why),
-        Step::LeaveToReliever(reason) => set_desired(plan, task, TaskState::Shutdown, reason),
-        Step::Relieve { why, start } => {
-            note(plan, task, Some(why));
-            if let Some(service) = plan.service(&task.service).cloned() {
-                put_beside(plan, ctx, &service, task, start, task.attempt, why.reason());
-            }
-        }
-        Step::Dismiss(other) => {
-            set_desired(plan, &other, TaskState::Remove, Reason::NodeFits);
-            note(plan, task, None);
-        }
-    }
-    is_relieved
 }
 
 /// Marks a task that stays as lost if its node is down, and removes the mark otherwise.

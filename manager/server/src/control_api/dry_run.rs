@@ -192,10 +192,10 @@ fn simulate(
     response.warnings.extend((reached > level).then(|| swarm_proto::level::raise_warning(reached)));
     let forecast = run.finish(may_continue);
     // The steps include the changes of other services that are in progress.
-    let is_visible = |step: &Step| {
-        caller.stacks.is_none()
-            || visible.contains(step.object.strip_suffix(".pre-deploy").unwrap_or(&step.object))
-    };
+    let sees = |service: &str| caller.stacks.is_none() || visible.contains(service);
+    let is_visible = |step: &Step| sees(step.object.strip_suffix(".pre-deploy").unwrap_or(&step.object));
+    let outages = forecast.outages.into_iter().filter(|outage| sees(&outage.service));
+    response.warnings.extend(outages.map(|outage| outage.text));
     response.steps = forecast.steps.into_iter().filter(is_visible).map(message).collect();
     response.is_complete = forecast.is_complete;
     Ok(response)

@@ -8,8 +8,8 @@
 //! A node that is down may only be disconnected, or suspended: its tasks get relievers, and if it returns before those
 //! run, the old tasks stay. A node that is drained, or no longer fits, keeps a task until the reliever is ready to
 //! start, with its image; with the update order start-first until the reliever runs, because that order lets two tasks
-//! run in one slot for a moment. (Swarm stops the old task first, and pulls the image afterwards.) A node that
-//! shuts down does the same, but only for [`SHUTDOWN_HANDOVER`].
+//! run in one slot for a moment. (Swarm stops the old task first, and pulls the image afterwards.) Otherwise the task also
+//! waits for its turn ([`super::budget`]). A node that shuts down does the same, but only for [`SHUTDOWN_HANDOVER`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,9 @@ use crate::task::succession::has_room_beside;
 /// Time after which a returned node has reported which of its tasks ended in the meantime.
 const SETTLED: Duration = Duration::from_secs(2);
 
+/// Longest time that a task whose reliever is ready waits for the replacements of other replicas.
+const TURN_PATIENCE: Duration = Duration::from_secs(300);
+
 /// Next step for a task that must leave its node, or that has a reliever.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
@@ -44,6 +47,13 @@ pub(super) enum Step {
     Stay,
     /// Stop the task now, for this reason.
     Leave(Unfit),
+    /// Stop the task when its service can spare it.
+    LeaveInTurn {
+        /// Reason why the task must leave.
+        why: Unfit,
+        /// Time at which it stops in any case.
+        limit: Timestamp,
+    },
     /// Stop the task because its reliever runs, although it could stay on its node.
     LeaveToReliever(Reason),
     /// Create a reliever, and keep the task until that one takes over.
@@ -130,11 +140,12 @@ fn make_way(view: &View, task: &Task, why: Unfit, relief: Option<Relief>, now: T
     match relief {
         Some(Relief::Comes(_)) => Step::Stay,
         Some(Relief::Ready(_)) if starts_first => Step::Stay,
+        Some(Relief::Ready(other)) => {
+            Step::LeaveInTurn { why, limit: other.status.applied_at.plus(TURN_PATIENCE) }
+        }
         Some(Relief::Failed(other)) if may_wait(view, task) => again(task, &other, why, start),
         None if may_wait(view, task) => Step::Relieve { why, start },
-        Some(Relief::Runs | Relief::Ready(_) | Relief::Waits(_) | Relief::Failed(_)) | None => {
-            Step::Leave(why)
-        }
+        Some(Relief::Runs | Relief::Waits(_) | Relief::Failed(_)) | None => Step::Leave(why),
     }
 }
 
