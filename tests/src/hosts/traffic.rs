@@ -258,10 +258,11 @@ async fn ask(stream: &mut TcpStream, path: &str, last: bool) -> Result<(String, 
 fn whole(got: &[u8]) -> Option<(String, bool)> {
     let text = std::str::from_utf8(got).ok()?;
     let (head, body) = text.split_once("\r\n\r\n")?;
+    let head = head.to_ascii_lowercase();
     let field = |name: &str| head.lines().find_map(|line| line.strip_prefix(name));
-    let length: usize = field("Content-Length: ")?.parse().ok()?;
+    let length: usize = field("content-length: ")?.parse().ok()?;
     let server = body.split(' ').next()?.to_owned();
-    (body.len() == length).then(|| (server, field("Connection: ") == Some("keep-alive")))
+    (body.len() == length).then(|| (server, field("connection: ") == Some("keep-alive")))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 mod adopt;
 mod anonymous_volumes;
 mod api_guide;
+mod applications;
 mod certificates;
 mod churn;
 mod cloned_host;
@@ -67,6 +68,7 @@ mod residents;
 mod scaling;
 mod secrets;
 mod self_test;
+mod serving;
 mod sftp;
 mod shutdown;
 mod slow_link;

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes DIR/images.tar, an OCI image layout, from Debian packages: `image.sh DIR readme|tutorial`. The images have
-# the names that these pages use. They contain only the files that their servers need, because emulated machines unpack slowly.
+# Makes DIR/images.tar, an OCI image layout, from Debian packages: `image.sh DIR readme|tutorial|applications`. The images have
+# the names that these pages or tests use. They contain only the files that their servers need, because emulated machines unpack slowly.
 set -eu
 cd "$1"
 architecture=$(dpkg --print-architecture)
@@ -137,9 +137,76 @@ END
         "ExposedPorts": {"3000/tcp": {}}, "StopSignal": "SIGINT"' postgrest/postgrest:v12.2.8 postgrest/postgrest:v12.2.12
 }
 
+# Four servers in one layer. Each listens on $PORT, and answers as the test server does. All but nginx need 300 ms for a request.
+applications() {
+    begin
+    jvm=/usr/lib/jvm/java-17-openjdk-$architecture
+    copy_linked /usr/bin/node /usr/bin/python3 /usr/sbin/nginx $(cd root && echo usr/lib/python3.*/lib-dynload/_ssl*.so | sed 's|^|/|')
+    copy /usr/share/nodejs /usr/lib/python3 $(cd root && echo usr/lib/python3.* | sed 's|^|/|')
+    # Its links to documentation, certificates and sources lead nowhere.
+    (cd root && cp -a --parents ".$jvm/bin" ".$jvm/lib" ".$jvm/conf" etc/java-17-openjdk image/)
+    copy_linked "$jvm/lib/server/libjvm.so"
+    mkdir -p $image/app $image/var/lib/nginx $image/run $image/proc
+    cat > $image/app/server.js <<'END'
+const body = `${require('os').hostname()} sees you`;
+require('http').createServer((_, response) => setTimeout(() => response.end(body), 300)).listen(process.env.PORT);
+END
+    cat > $image/app/server.py <<'END'
+import socket, time
+
+def application(environment, start_response):
+    time.sleep(0.3)
+    body = f"{socket.gethostname()} sees you".encode()
+    start_response("200 OK", [("Content-Length", str(len(body)))])
+    return [body]
+END
+    cat > $image/app/nginx.conf <<'END'
+daemon off;
+error_log stderr;
+events {}
+http {
+    access_log off;
+    server { listen PORT; return 200 "$hostname sees you"; }
+}
+END
+    cat > $image/app/Server.java <<'END'
+import com.sun.net.httpserver.HttpServer;
+
+public class Server {
+    public static void main(String[] args) throws Exception {
+        // As long as a framework needs to start.
+        Thread.sleep(20_000);
+        var server = HttpServer.create(new java.net.InetSocketAddress(Integer.parseInt(System.getenv("PORT"))), 100);
+        byte[] body = (System.getenv("HOSTNAME") + " sees you").getBytes();
+        server.setExecutor(java.util.concurrent.Executors.newCachedThreadPool());
+        server.createContext("/", exchange -> {
+            java.util.concurrent.locks.LockSupport.parkNanos(300_000_000);
+            exchange.sendResponseHeaders(200, body.length);
+            exchange.getResponseBody().write(body);
+            exchange.close();
+        });
+        server.start();
+    }
+}
+END
+    mount -t proc proc $image/proc
+    chroot $image "$jvm/bin/javac" /app/Server.java
+    umount $image/proc
+    common='"Env": ["PATH=/bin:/usr/bin:/usr/sbin", "PORT=80"], "WorkingDir": "/app", "ExposedPorts": {"80/tcp": {}}'
+    finish "$common"', "Cmd": ["node", "server.js"]' node:1
+    # Gunicorn reads $PORT itself.
+    finish "$common"', "Cmd": ["python3", "-m", "gunicorn", "--threads", "16", "server"]' gunicorn:1
+    finish "$common"', "StopSignal": "SIGQUIT",
+        "Cmd": ["sh", "-c", "sed s/PORT/$PORT/ nginx.conf > /tmp/nginx.conf; exec nginx -c /tmp/nginx.conf"]' nginx:1
+    finish "$common"', "Cmd": ["'"$jvm"'/bin/java", "-Xmx32m", "Server"]' jvm:1
+}
+
 if [ "$2" = readme ]; then
     extract bookworm nginx
     nginx
+elif [ "$2" = applications ]; then
+    extract bookworm nodejs,gunicorn,nginx,openjdk-17-jdk-headless
+    applications
 else
     extract trixie base-files,postgresql-17,php-cli,php-pgsql
     postgres

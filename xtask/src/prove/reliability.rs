@@ -1,4 +1,4 @@
-//! The long forms that run for a given time: linearizability and the soak test.
+//! The long forms behind `docs/reliability.md`: linearizability, the soak test, and real applications.
 
 use anyhow::{Context, Result, ensure};
 
@@ -16,6 +16,14 @@ pub(super) const PROOFS: &[Proof] = &[
         run: |options, _| {
             let images = std::env::join_paths([testbed::images("readme")?, testbed::images("tutorial")?])?;
             run(options, "soak::nothing", 30 * 60, &[("SWARM_TEST_IMAGES", &images.to_string_lossy())])
+        },
+    },
+    Proof {
+        name: "applications",
+        about: "Node, gunicorn, nginx and a JVM lose no request in updates, rollbacks, scaling and drains",
+        run: |_, _| {
+            let images = testbed::images("applications")?;
+            long_form("hosts", &["applications::"], &[("SWARM_TEST_IMAGES", &images.to_string_lossy())])
         },
     },
 ];
