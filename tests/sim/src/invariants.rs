@@ -4,6 +4,7 @@ pub mod addresses_are_unique;
 pub mod broken_slots_use_the_budget;
 pub mod data_is_followed;
 pub mod discarded_writes_stay_away;
+pub mod drains_take_turns;
 pub mod living_hosts_keep_tasks;
 pub mod logs_agree;
 pub mod loss_is_reported;

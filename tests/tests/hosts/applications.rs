@@ -136,7 +136,13 @@ impl<'a> Team<'a> {
         [
             ("port", Traffic::start(self.h.inside("client"), load(at(*port)))),
             ("domain", browsers.start(self.h.inside("client"))),
-            ("name", Traffic::start(self.h.inside_task("m1", &self.caller), load(vec![SocketAddr::new(vip(self.h, name), 80)]))),
+            (
+                "name",
+                Traffic::start(
+                    self.h.inside_task("m1", &self.caller),
+                    load(vec![SocketAddr::new(vip(self.h, name), 80)]),
+                ),
+            ),
         ]
     }
 

@@ -7,7 +7,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::{
-    Planned, broken_slots_use_the_budget, data_is_followed, living_hosts_keep_tasks,
+    Planned, broken_slots_use_the_budget, data_is_followed, drains_take_turns, living_hosts_keep_tasks,
     named_resource_is_exclusive, no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume,
     ports_are_unique, quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing,
     slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
@@ -93,6 +93,7 @@ impl Sim {
                 self.must("state_only_grows", state_only_grows::check(old, new));
                 self.must("task_keeps_its_node", task_keeps_its_node::check(old, new));
                 self.must("working_tasks_stay", working_tasks_stay::check(view, old, new));
+                self.must("drains_take_turns", drains_take_turns::check(before, view, old, new).map(drop));
                 self.check_placed(view, Some(old), new);
             }
             Event::Updated { old: Object::Node(old), new: Object::Node(new) } => {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::id::{IdSource, TaskId};
 use swarm_types::task::ContainerStatus;
+use swarm_types::task::listening::{DeclaredPorts, Listening};
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::observed::{Exit, Found, FoundState};
 use swarm_worker_core::step::{Failure, Op, Outcome};
 
-use crate::program::{Program, Report, dice_of};
+use crate::program::{PORT, Program, Report, dice_of};
 
 /// Simulated container.
 #[derive(Debug, Clone)]
@@ -102,7 +103,7 @@ impl Containers {
             return Life { checks: Vec::new(), end };
         };
         let mut life = Life::default();
-        for Report { at, state, health } in reports.iter().skip(1).cloned() {
+        for Report { at, state, health, .. } in reports.iter().skip(1).cloned() {
             let after = milliseconds(at - reports[0].at);
             match state {
                 TaskState::Running => life.checks.extend(health.map(|health| (after, health))),
@@ -273,7 +274,10 @@ impl Containers {
 }
 
 fn status(task: TaskId, container: &Container) -> ContainerStatus {
+    // Its successors then wait for the port, also across a restart of their daemon.
+    let ports = DeclaredPorts { exposed: [PORT].into(), ..DeclaredPorts::default() };
     ContainerStatus {
+        listening: container.image.starts_with("app").then(|| Box::new(Listening { is_open: true, ports })),
         container_id: format!("c{}", task.short()),
         pid: if container.state == FoundState::Running { 100 } else { 0 },
         health: container.health.clone(),

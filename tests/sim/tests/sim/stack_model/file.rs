@@ -11,6 +11,10 @@ use swarm_types::defaults::UPDATE_MONITOR;
 pub(super) const STACK: &str = "app";
 pub(super) const SERVICES: [&str; 5] = ["db", "api", "migrate", "web", "job"];
 
+/// Images of servers without a health check that need 25 s to listen.
+pub(super) const SLOW: &str = "good-web:slow";
+pub(super) const WRONG_PORT: &str = "bad-web:port";
+
 /// Each commit of the model takes a millisecond, which delays reports.
 const MARGIN: Duration = Duration::from_millis(200);
 
@@ -55,6 +59,10 @@ impl Variant {
             false => ([1000, 1000, 10_000], UPDATE_MONITOR),
         };
         let working = Program::working(&mut dice, &intervals);
+        if [SLOW, WRONG_PORT].contains(&image) {
+            let (listens_after, has_wrong_port) = (Duration::from_secs(25), image == WRONG_PORT);
+            return Program { listens_after, has_wrong_port, check_interval: None, ..working };
+        }
         if is_good(image) {
             return working;
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_manager_core::store::{Event, Object, SlotKey, View};
+use swarm_tests_sim::invariants::drains_take_turns;
 use swarm_types::service::Mode;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{self, Rollout};
@@ -155,6 +156,10 @@ impl Model {
                 self.check_dependencies(image);
             }
             self.check_old_task_stays(before, task);
+            if let Some(old) = before.task(&task.id) {
+                let result = drains_take_turns::check(before, &self.world.view(), old, task);
+                self.check(result.is_ok(), &format!("a drain takes turns\n{result:?}"));
+            }
             let has_served = task.status.state == TaskState::Running && is_good(image) && !runs_once(task);
             if has_served || task.status.state == TaskState::Complete {
                 self.seen.worked.insert(image.to_owned());

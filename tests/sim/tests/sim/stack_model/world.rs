@@ -14,9 +14,8 @@ use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::node::dispatcher::{Networks, with_times};
 use swarm_manager_core::plan::Plan;
 use swarm_manager_core::store::{Draft, Event, Store, Transaction, View};
-use swarm_tests_sim::program::Report;
+use swarm_tests_sim::program::{Program, Report};
 use swarm_types::cluster::Cluster;
-use swarm_types::container::health::HealthStatus;
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
 use swarm_types::network::set::NetworkSet;
 use swarm_types::node::{Node, NodeState};
@@ -51,7 +50,7 @@ struct Container {
     started_at: Timestamp,
     /// Reports that are still to come.
     reports: VecDeque<Report>,
-    stops_after: Duration,
+    program: Program,
     /// Time at which its agent has seen the request to stop.
     signalled_at: Option<Timestamp>,
 }
@@ -162,12 +161,15 @@ impl World {
     }
 
     pub(super) fn report(&mut self, task: &Task, state: TaskState) -> Vec<Event> {
-        self.report_with(task, state, task.status.health().cloned())
+        self.report_with(task, state, task.status.container.clone())
     }
 
-    fn report_with(&mut self, task: &Task, state: TaskState, health: Option<HealthStatus>) -> Vec<Event> {
-        let container =
-            health.map(|health| ContainerStatus { health: Some(health), ..ContainerStatus::default() });
+    fn report_with(
+        &mut self,
+        task: &Task,
+        state: TaskState,
+        container: Option<ContainerStatus>,
+    ) -> Vec<Event> {
         let reported = TaskStatus { state, container, ..task.status.clone() };
         let task = Task { status: with_times(&task.status, reported, self.now), ..task.clone() };
         if state.is_terminal() {
@@ -215,7 +217,11 @@ impl World {
     fn send(&mut self, task: &Task, due: &Due) -> Vec<Event> {
         let container = self.containers.get_mut(&task.id).filter(|_| due.is_of_program);
         match container.and_then(|container| container.reports.pop_front()) {
-            Some(report) => self.report_with(task, report.state, report.health),
+            Some(Report { state, health, listening, .. }) => {
+                let container =
+                    ContainerStatus { health, listening: listening.map(Box::new), ..Default::default() };
+                self.report_with(task, state, Some(container))
+            }
             None => self.report(task, due.state),
         }
     }
@@ -238,31 +244,44 @@ impl World {
                 due(now, TaskState::Failed)
             }
             TaskState::Running if !runs_once(task) => {
-                let container = self.containers.entry(task.id).or_insert_with(|| {
+                if !self.containers.contains_key(&task.id) {
                     let program = self.variant.program(program(task));
-                    let reports = program.reports().into();
-                    Container {
-                        started_at: now,
-                        reports,
-                        stops_after: program.stops_after,
-                        signalled_at: None,
-                    }
-                });
+                    let reports = program.reports_of(task, &self.network_set()).into();
+                    let container = Container { started_at: now, program, reports, signalled_at: None };
+                    self.containers.insert(task.id, container);
+                }
+                let container = &self.containers[&task.id];
                 let next = container.reports.front()?;
                 Some(Due { at: container.started_at.plus(next.at), state: next.state, is_of_program: true })
             }
             desired if desired >= TaskState::Shutdown => {
-                let ends_at = |one: &mut Container| one.signalled_at.get_or_insert(now).plus(one.stops_after);
+                let ends_at =
+                    |one: &mut Container| one.signalled_at.get_or_insert(now).plus(one.program.stops_after);
                 due(self.containers.get_mut(&task.id).map_or(now, ends_at), TaskState::Shutdown)
             }
             desired => due(now, desired).filter(|_| desired > state),
         }
     }
 
+    /// Returns what nodes know of the networks.
+    pub(super) fn network_set(&self) -> NetworkSet {
+        let mut set = NetworkSet::default();
+        set.take(
+            &self.networks.clone().register(&self.view(), NODES[0].into(), SessionId::default()).message,
+        );
+        set
+    }
+
+    /// True if the program of a task would answer a request now.
+    pub(super) fn answers(&self, task: &TaskId) -> bool {
+        self.containers.get(task).is_some_and(|Container { started_at, program, .. }| {
+            !program.has_wrong_port && self.now.since(*started_at) >= program.listens_after
+        })
+    }
+
     /// Returns the domains for which a node has a running task.
     pub(super) fn served(&self) -> Vec<String> {
-        let (view, mut set) = (self.view(), NetworkSet::default());
-        set.take(&self.networks.clone().register(&view, NODES[0].into(), SessionId::default()).message);
+        let (view, set) = (self.view(), self.network_set());
         let Some(ingress) = set.networks.get(&view.ingress_network().unwrap().id) else { return Vec::new() };
         let serving =
             || ingress.endpoints.values().filter(|task| task.serving && task.targets.get(&80) != Some(&0));
