@@ -24,10 +24,13 @@ use crate::task_tls;
 /// Time limit for the TLS handshake with a task.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Time after which an idle connection is not used again.
-pub(crate) const IDLE: Duration = Duration::from_secs(30);
+const IDLE: Duration = Duration::from_secs(30);
 /// The same for a request that cannot be repeated, and so fails if the task closes the connection at that moment. Servers close
 /// idle connections after 2 seconds (Gunicorn) or later.
 pub(crate) const BRIEFLY_IDLE: Duration = Duration::from_secs(1);
+/// Number of earlier connections that must still be open for such a request. Some servers, such as that of BusyBox, close each
+/// one a moment after its response without announcing it.
+const RECENT: usize = 8;
 /// Most connections to one task that are kept.
 const MOST_KEPT: usize = 256;
 /// Most headers of a response.
@@ -58,12 +61,16 @@ impl Connections {
         Connections { tls: Some(tls), outliers: Arc::clone(&self.outliers), ..Connections::default() }
     }
 
-    /// Returns a connection to a task that has been idle for less than `longest`. The task may close it at any moment.
-    pub(crate) fn idle(&self, to: SocketAddr, longest: Duration) -> Option<Sender> {
+    /// Returns an idle connection to a task, which may close it at any moment. A request that is not repeatable gets one only
+    /// if that is unlikely.
+    pub(crate) fn idle(&self, to: SocketAddr, is_repeatable: bool) -> Option<Sender> {
         let mut kept = lock(&self.kept);
         let open = kept.get_mut(&to)?;
         let at = open.iter().rposition(|(_, sender)| sender.is_ready())?;
-        if open[at].0.elapsed() >= longest {
+        let idle = open[at].0.elapsed();
+        let closes_soon = || open.range(..at).rev().take(RECENT).any(|(_, sender)| sender.is_closed());
+        let is_usable = if is_repeatable { idle < IDLE } else { idle < BRIEFLY_IDLE && !closes_soon() };
+        if !is_usable {
             return None;
         }
         open.remove(at).map(|(_, sender)| sender)
@@ -134,7 +141,7 @@ impl Connections {
     pub(crate) fn keep_only(&self, tasks: &BTreeSet<SocketAddr>) {
         lock(&self.shared).retain(|task, sender| tasks.contains(task) && !sender.is_closed());
         lock(&self.kept).retain(|task, open| {
-            open.retain(|(since, sender)| since.elapsed() < IDLE && !sender.is_closed());
+            open.retain(|(since, _)| since.elapsed() < IDLE);
             tasks.contains(task) && !open.is_empty()
         });
     }

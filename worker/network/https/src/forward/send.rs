@@ -10,7 +10,7 @@ use tracing::debug;
 
 use super::Choice;
 use crate::body::{self, Body, Broken, TooSlow};
-use crate::connection::{BRIEFLY_IDLE, Connections, IDLE, Sender};
+use crate::connection::{Connections, Sender};
 use crate::head::Refusal;
 use crate::outlier::Candidates;
 
@@ -36,12 +36,11 @@ pub(super) async fn send(
     mut body: Option<Body>,
 ) -> Result<(SocketAddr, Response<Incoming>), Refusal> {
     let is_repeatable = body.is_none();
-    let longest_idle = if is_repeatable { IDLE } else { BRIEFLY_IDLE };
     let (mut failure, mut unreached) = (None, NO_TASK);
     let mut choice = Some(choice);
     let mut may_reuse = true;
     while let Some(&first) = tasks.left.front() {
-        let idle = if may_reuse { connections.idle(first, longest_idle) } else { None };
+        let idle = if may_reuse { connections.idle(first, is_repeatable) } else { None };
         let is_reused = idle.is_some();
         may_reuse = !is_reused;
         let (task, sender) = match idle {

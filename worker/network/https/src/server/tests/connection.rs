@@ -62,6 +62,21 @@ async fn a_request_with_a_body_avoids_connections_that_the_task_closes() {
     post_anew(&mut client, &task).await;
 }
 
+#[tokio::test]
+async fn a_request_with_a_body_expects_a_task_to_close_its_connections_again() {
+    let (bed, (task, addr)) = (Bed::new().await, listen().await);
+    bed.lead_to(&[addr]);
+    let mut client = bed.connect(NAME, b"http/1.1").await.unwrap();
+    let mut closed = post_anew(&mut client, &task).await;
+    closed.shutdown().await.unwrap();
+    assert_eq!(closed.read(&mut [0]).await.unwrap(), 0);
+    let mut about_to_close = post_anew(&mut client, &task).await;
+    tokio::select! {
+        _ = until(&mut about_to_close, "POST") => panic!("the connection was used again"),
+        _ = post_anew(&mut client, &task) => {}
+    }
+}
+
 /// True if the kernel's keepalive timer runs for the IPv4 socket with these ports (proc_net_tcp(5)).
 fn has_keepalive(local: SocketAddr, remote: SocketAddr) -> bool {
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
