@@ -204,7 +204,10 @@ test("a drain moves the volume and the tasks of a node", async ({ page, ui }) =>
   await button(page, "Drain").click();
   await expect(sheet(page)).toContainText("swarmctl node update --availability drain --move-volumes m2");
   await expect(sheet(page)).toContainText(/move orders to m1.*start db.1 on m1/);
-  await expect(sheet(page)).not.toContainText("Warning");
+  // Services with one replica are down for a moment, but none waits for its data.
+  await expect(sheet(page)).not.toContainText(
+    /Warning(?!: service \S+ will be down until its next task runs)/,
+  );
   await apply(page);
   await page.keyboard.press("Escape");
   await expect(loss).toContainText("No task runs here");
