@@ -82,6 +82,18 @@ impl Rig {
         let len = timeout(PATIENCE, socket.recv(&mut buffer)).await.ok()?.unwrap();
         Some(Message::from_vec(&buffer[..len]).unwrap())
     }
+
+    /// Sends datagrams from `source` as fast as the server reads them, and checks that another source is answered
+    /// meanwhile. Each of those answers shows that the server has read all before it, so its socket never overflows.
+    async fn flood(&self, source: &str, datagrams: &[Vec<u8>]) {
+        let socket = Udp::bind((source, 0)).await.unwrap();
+        for batch in datagrams.chunks(50) {
+            for datagram in batch {
+                socket.send_to(datagram, self.addr).await.unwrap();
+            }
+            assert_eq!(addrs(&self.udp("web.").await), ["10.1.1.1"]);
+        }
+    }
 }
 
 fn question(id: u16, name: &str, edns: Option<u16>) -> Vec<u8> {
@@ -543,15 +555,15 @@ async fn a_task_can_have_1024_lookups_pending() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_is_dropped_counted_and_told_of_and_others_are_answered() {
-    let mut rig = Rig::new(Settings { questions_per_second: 50, burst: 20, ..Settings::default() });
+    // The burst covers the 40 questions of the other source.
+    let mut rig = Rig::new(Settings { questions_per_second: 50, burst: 40, ..Settings::default() });
     task(&mut rig.set, rig.net, "db", 4, &["127.0.0.9"]);
     rig.tell();
-    let socket = Udp::bind("127.0.0.9:0").await.unwrap();
-    for id in 0..2000 {
-        let _full = socket.try_send_to(&question(id, "web.", None), rig.addr);
-    }
-    until("the excess is dropped", async || rig.server.counters().flooded > 100).await;
-    assert_eq!(addrs(&rig.udp("web.").await), ["10.1.1.1"]);
+    let questions: Vec<_> = (0..2000).map(|id| question(id, "web.", None)).collect();
+    rig.flood("127.0.0.9", &questions).await;
+    let counters = rig.server.counters();
+    assert!(counters.flooded > 100, "{counters:?}");
+    assert_eq!(counters.flooded + counters.answered, 2000 + 40);
     let [problem] = &rig.server.problems()[..] else { panic!("no problem") };
     assert!(problem.subject == "names of front" && problem.text.starts_with("db.4 (127.0.0.9) sends"));
 }
@@ -564,19 +576,17 @@ async fn garbage_harms_nobody() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         state >> 33
     };
-    let socket = Udp::bind("127.0.0.1:0").await.unwrap();
-    for _ in 0..2000 {
-        let bytes: Vec<u8> = (0..random() % 600).map(|_| random() as u8).collect();
-        let _full = socket.try_send_to(&bytes, rig.addr);
-    }
+    let mut garbage = |limit: u64| -> Vec<u8> { (0..random() % limit).map(|_| random() as u8).collect() };
+    let datagrams: Vec<_> = (0..2000).map(|_| garbage(600)).collect();
+    rig.flood("127.0.0.9", &datagrams).await;
     for _ in 0..50 {
-        let bytes: Vec<u8> = (0..random() % 6000).map(|_| random() as u8).collect();
+        let bytes = garbage(6000);
         let mut stream = TcpStream::connect(rig.addr).await.unwrap();
         let _ended = stream.write_all(&bytes).await;
     }
-    socket.send_to(&[0; 5000], rig.addr).await.unwrap();
-    until("they are seen", async || rig.server.counters().malformed > 100).await;
-    assert_eq!(addrs(&rig.udp("web.").await), ["10.1.1.1"]);
+    rig.flood("127.0.0.1", &[vec![0; 5000]]).await;
+    let counters = rig.server.counters();
+    assert!(counters.malformed > 100, "{counters:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
