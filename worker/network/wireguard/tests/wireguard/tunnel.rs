@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::time::{Duration, Instant};
 
 use swarm_worker_network_wireguard::{DeviceError, Peer, StartError, Tunnel, remove};
@@ -105,50 +106,51 @@ fn three_nodes_talk_to_each_other_and_only_as_themselves() {
     assert_eq!(wire.seen().clear, Vec::<String>::new());
 }
 
+/// Most datagrams that are sent and not yet read. A socket holds about 250 and the device 500: without a limit, the kernel
+/// drops some whenever a thread that reads gets no CPU for 70 ms.
+const IN_TRANSIT: usize = 100;
+
 /// Sends numbered datagrams in both directions, thousands per second, while `during` runs. None may be lost or
 /// arrive twice.
 fn without_loss(net: &Net, during: impl FnOnce()) -> u64 {
     let stop = AtomicBool::new(false);
-    let sent = std::thread::scope(|scope| {
-        let stop = &stop;
-        let directions = [(1, 2), (2, 1)].map(|(from, to)| {
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
+        let receivers = [(1, 2), (2, 1)].map(|(from, to)| {
             let (client, server) = udp_pair(net, from, to, v4(to));
-            let sender = scope.spawn(move || {
-                let mut number = 0_u64;
-                while !stop.load(Ordering::Relaxed) {
-                    client.send(&[&number.to_le_bytes()[..], MARK].concat()).expect("send");
-                    number += 1;
-                    std::thread::sleep(Duration::from_micros(200));
-                }
-                client.send(&u64::MAX.to_le_bytes()).expect("send");
-                number
-            });
-            let receiver = scope.spawn(move || {
-                let mut octets = [0; 200];
-                let mut expected = 0_u64;
-                loop {
-                    server.recv(&mut octets).expect("a datagram in time");
-                    let number = u64::from_le_bytes(octets[..8].try_into().unwrap());
-                    if number == u64::MAX {
-                        return expected;
-                    }
-                    assert!(number == expected, "number {number} came where {expected} should have");
-                    expected += 1;
-                }
-            });
-            (sender, receiver)
+            let (announce, announced) = mpsc::sync_channel(IN_TRANSIT);
+            let stop = &stop;
+            scope.spawn(move || send_numbers(&client, &announce, stop));
+            scope.spawn(move || receive_numbers(&server, announced))
         });
-        {
-            let _stop = StopOnDrop(stop);
-            during();
-        }
-        directions.map(|(sender, receiver)| {
-            let sent = sender.join().expect("sender");
-            assert_eq!(receiver.join().expect("receiver"), sent);
-            sent
-        })
-    });
-    sent.iter().sum()
+        during();
+        stop.store(true, Ordering::Relaxed);
+        receivers.into_iter().map(|receiver| receiver.join().expect("receiver")).sum()
+    })
+}
+
+/// Sends each number as a datagram, and on a channel that blocks while the receiver is behind.
+fn send_numbers(socket: &UdpSocket, announce: &SyncSender<u64>, stop: &AtomicBool) {
+    let numbers = (0..u64::MAX).take_while(|_| !stop.load(Ordering::Relaxed));
+    // The last number shows whether the one before it arrives twice.
+    for number in numbers.chain([u64::MAX]) {
+        announce.send(number).expect("the receiver runs");
+        socket.send(&[&number.to_le_bytes()[..], MARK].concat()).expect("send");
+        std::thread::sleep(Duration::from_micros(200));
+    }
+}
+
+/// Expects a datagram for each announced number, in order. Returns their count.
+fn receive_numbers(socket: &UdpSocket, announced: Receiver<u64>) -> u64 {
+    let mut octets = [0; 200];
+    let mut count = 0;
+    for expected in announced {
+        socket.recv(&mut octets).expect("a datagram in time");
+        let number = u64::from_le_bytes(octets[..8].try_into().unwrap());
+        assert!(number == expected, "number {number} came where {expected} should have");
+        count += 1;
+    }
+    count
 }
 
 #[test]
