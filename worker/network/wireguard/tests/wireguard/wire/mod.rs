@@ -1,11 +1,12 @@
 //! Watches the switch between the hosts, which receives everything that a host sends.
 
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, setsockopt, socket, sockopt,
 };
@@ -26,8 +27,29 @@ pub(crate) struct Seen {
     frames: u64,
 }
 
+/// A packet socket, and what was read from it.
+struct Capture {
+    socket: OwnedFd,
+    seen: Mutex<Seen>,
+}
+
+impl Capture {
+    /// Reads all waiting frames. The lock comes first, so that no other thread holds a frame that the result lacks.
+    fn drain(&self) -> MutexGuard<'_, Seen> {
+        let mut seen = self.seen.lock().expect("no panic");
+        let mut frame = vec![0; 70_000];
+        loop {
+            match recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::MSG_DONTWAIT) {
+                Ok(length) => look(&frame[..length], &mut seen),
+                Err(Errno::EAGAIN) => return seen,
+                Err(errno) => panic!("read a frame: {errno}"),
+            }
+        }
+    }
+}
+
 pub(crate) struct Wire {
-    seen: Arc<Mutex<Seen>>,
+    capture: Arc<Capture>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -40,23 +62,22 @@ impl Wire {
         });
         setsockopt(&fd, sockopt::RcvBufForce, &(256 << 20)).expect("a large buffer");
         setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::milliseconds(20)).expect("a timeout");
-        let seen: Arc<Mutex<Seen>> = Arc::default();
+        let capture = Arc::new(Capture { socket: fd, seen: Mutex::default() });
         let stop = Arc::new(AtomicBool::new(false));
-        let (kept, stops) = (Arc::clone(&seen), Arc::clone(&stop));
+        let (kept, stops) = (Arc::clone(&capture), Arc::clone(&stop));
         let thread = std::thread::spawn(move || {
-            let mut frame = vec![0; 70_000];
             while !stops.load(Ordering::Relaxed) {
-                if let Ok(length) = recv(fd.as_raw_fd(), &mut frame, MsgFlags::empty()) {
-                    look(&frame[..length], &mut kept.lock().expect("no panic"));
+                if recv(kept.socket.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK).is_ok() {
+                    drop(kept.drain());
                 }
             }
         });
-        Wire { seen, stop, thread: Some(thread) }
+        Wire { capture, stop, thread: Some(thread) }
     }
 
     /// Returns the result when no more traffic arrives.
     pub(crate) fn seen(&self) -> Seen {
-        let read = || self.seen.lock().expect("no panic").clone();
+        let read = || self.capture.drain().clone();
         let mut before = read();
         loop {
             std::thread::sleep(Duration::from_millis(50));
