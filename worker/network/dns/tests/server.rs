@@ -261,8 +261,11 @@ async fn a_change_under_questions_is_seen_by_all_that_come_after() {
     let version = Arc::new(AtomicUsize::new(0));
     let mut askers = tokio::task::JoinSet::new();
     let done = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let mut last_answers = Vec::new();
     for _ in 0..4 {
         let (version, done) = (version.clone(), done.clone());
+        let last_answer = tokio::sync::watch::Sender::new(None);
+        last_answers.push(last_answer.subscribe());
         askers.spawn(async move {
             let socket = Udp::bind("127.0.0.1:0").await.unwrap();
             socket.connect(addr).await.unwrap();
@@ -277,19 +280,23 @@ async fn a_change_under_questions_is_seen_by_all_that_come_after() {
                 let RData::A(A(got)) = message.answers[0].data else { panic!("{message}") };
                 let got = u32::from(got) as usize & 0xffff;
                 assert!(got >= least, "{got} was answered after {least}");
+                last_answer.send_replace(Some(got));
             }
-            asked
         });
     }
     for n in 0..500usize {
         task(&mut rig.set, rig.net, "moving", 1, &[&format!("10.1.{}.{}", n >> 8, n & 255)]);
         rig.tell();
         version.store(n, Ordering::SeqCst);
+        // On a busy machine, all changes could otherwise be over before the first question.
+        if n % 50 == 0 {
+            for last_answer in &mut last_answers {
+                last_answer.wait_for(|got| *got == Some(n)).await.expect("the client runs");
+            }
+        }
     }
     done.store(true, Ordering::SeqCst);
-    while let Some(asked) = askers.join_next().await {
-        assert!(asked.unwrap() > 0);
-    }
+    askers.join_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
