@@ -105,8 +105,9 @@ fn with_nextest(ring: &Ring, selections: &[&Selection], binaries: &Path) -> Opti
 
 fn without_nextest(ring: &Ring, selection: &Selection) -> Command {
     let mut command = selection.binary.command();
-    if ["cluster", "hosts"].contains(&ring.name) {
-        // Tests of clusters measure times and have deadlines.
+    if ["cluster", "hosts"].contains(&ring.name) || selection.binary.name == "wireguard" {
+        // Tests of clusters measure times and have deadlines. Those of the tunnel bind a port again right after closing it,
+        // which fails while another test's child process holds a copy of the socket.
         command.args(["--test-threads", "1"]);
     } else if selection.binary.is_integration {
         // The tests share a process, and some of them count its open files.
