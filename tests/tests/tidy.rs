@@ -179,7 +179,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("types", 14),
     ("worker/agent", 62),
     ("worker/archive", 1),
-    ("worker/network/dns", 188),
+    ("worker/network/dns", 185),
     ("worker/network/https", 14),
     ("worker/network/kernel", 7),
     ("worker/network/node", 37),
