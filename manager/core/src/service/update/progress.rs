@@ -131,7 +131,8 @@ impl Progress {
         let runs = |t: &&Arc<Task>| t.status.state == TaskState::Running;
         let first = outdated().find(runs).or_else(|| outdated().next());
         // Until the slot is updated, a reliever of a task that must leave its node does not concern the update.
-        let relieves = |t: &&Arc<Task>| first.is_some_and(|old| t.relieves == old.id && t.spec == old.spec);
+        let relieves =
+            |t: &&Arc<Task>| first.is_some_and(|old| t.relieves == old.id && handover::continues(t, old));
         self.relieved.extend(outdated().filter(|t| Some(*t) != first && !relieves(t)).cloned());
         // An ended task that is not restarted counts only if no other is wanted: after an early rollback, the original
         // task may still fill the slot.

@@ -18,6 +18,7 @@ use swarm_types::defaults::SHUTDOWN_HANDOVER;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -83,7 +84,7 @@ enum Relief {
 pub(super) fn next_step(view: &View, task: &Task, why: Option<Unfit>, now: Timestamp) -> Step {
     let slot = Slot::read(view, &task.service, key_of(task));
     // The task of an update replaces this one, or not, as the update decides, unless this one must leave its node.
-    let is_ours = |other: &&Arc<Task>| why.is_some() || other.spec == task.spec || is_move(other);
+    let is_ours = |other: &&Arc<Task>| why.is_some() || continues(other, task) || is_move(other);
     let mut reliefs: Vec<Relief> = relievers(&slot, task).filter(is_ours).filter_map(relief).collect();
     // One that continues counts more than one that has failed, also if both were created in one millisecond.
     let last = reliefs.iter().rposition(|relief| !matches!(relief, Relief::Failed(_)));
@@ -153,7 +154,7 @@ fn make_way(view: &View, task: &Task, why: Unfit, relief: Option<Relief>, now: T
 fn again(task: &Task, failed: &Task, why: Unfit, start: Start) -> Step {
     match decide(failed) {
         // The failed one had the new spec of an update: the next one gets the old spec, which is known to work.
-        _ if failed.spec != task.spec => Step::Relieve { why, start },
+        _ if !continues(failed, task) => Step::Relieve { why, start },
         // The restart policy creates the next one.
         _ if failed.is_wanted() => Step::Stay,
         // The failure belongs to an earlier handover of this task.
@@ -164,10 +165,17 @@ fn again(task: &Task, failed: &Task, why: Unfit, start: Start) -> Step {
     }
 }
 
+/// True if a reliever has the release of the task, and not that of an update. Their constraints may differ, and so may
+/// the directories that their nodes create.
+pub(crate) fn continues(reliever: &Task, task: &Task) -> bool {
+    reliever.spec == task.spec
+        || reliever.origin.cause != Cause::SpecChanged && reliever.spec.runs_as(&task.spec)
+}
+
 /// True if `task` runs only until `other`, its reliever, takes over.
 pub(crate) fn makes_way_for(view: &View, task: &Task, other: &Task) -> bool {
     let node = view.node(&task.node).map(|node| &**node);
-    other.relieves == task.id && other.spec == task.spec && unfit(task, node).is_some()
+    other.relieves == task.id && continues(other, task) && unfit(task, node).is_some()
 }
 
 /// True if the task and its reliever may run at the same time: the task is lost, and the reliever ready to take over, or
