@@ -5,7 +5,7 @@
 //! Never:   touches data.
 //! Start:   [`control`], [`copies`].
 //!
-//! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `writers.rs`, `left.rs`, `moving.rs`, `snapshot.rs`, `backup.rs`,
+//! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `writers.rs`, `left.rs`, `moving.rs`, `pinned.rs`, `snapshot.rs`, `backup.rs`,
 //! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod anonymous;
@@ -15,6 +15,7 @@ pub mod copies;
 pub mod held;
 pub mod left;
 pub mod moving;
+pub(crate) mod pinned;
 pub(crate) mod shared;
 pub mod snapshot;
 pub mod stack_data;

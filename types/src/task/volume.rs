@@ -49,6 +49,11 @@ pub fn volumes<'a>(spec: &'a TaskSpec, owner: Owner<'_>) -> impl Iterator<Item =
     })
 }
 
+/// True if a task may write to the volume of this name.
+pub fn writes(task: &Task, name: &str) -> bool {
+    volumes(&task.spec, Owner::of(task)).any(|volume| volume.name == name && !volume.read_only)
+}
+
 /// Returns the settings with the templates in labels and options filled in, as far as they do not depend on the node.
 fn settings<'a>(mount: &'a VolumeMount, owner: Owner<'_>) -> Cow<'a, VolumeMount> {
     let mut values = mount.labels.values().chain(mount.options.values());

@@ -25,6 +25,7 @@ use swarm_types::task::Task;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
+pub(crate) use self::remedy::quoted;
 use super::verdict::{Verdict, judge};
 use crate::control::{Denied, resolve};
 use crate::store::View;

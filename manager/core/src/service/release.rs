@@ -27,6 +27,7 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter::fits_forever;
 use crate::store::{SlotKey, View};
+use crate::volume::pinned;
 
 /// Purpose of a new task.
 #[derive(Debug, Clone, Copy)]
@@ -72,8 +73,10 @@ pub(crate) fn template(
                 && (is_blocked() || is_unreached())
         }),
     };
-    let (spec, version) = earlier.unwrap_or((&service.spec.task, service.spec_version));
-    (Arc::clone(spec), version)
+    match earlier {
+        Some((spec, version)) => (pinned::loosen(view, service, key.slot, spec), version),
+        None => (Arc::clone(&service.spec.task), service.spec_version),
+    }
 }
 
 /// Returns the last template that worked and its version, if empty slots may get it. A job would repeat finished work.

@@ -7,18 +7,19 @@
 //! Never:   touches data: the nodes store it.
 //! Start:   [`create`], [`define`], [`use_copy`].
 
+mod mount;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
+use swarm_types::container::VolumeMount;
 use swarm_types::hash::fnv;
 use swarm_types::id::{NodeId, TaskId, VolumeId, from_digest};
 use swarm_types::meta::Annotations;
 use swarm_types::node::{Node, NodeState};
-use swarm_types::service::ServiceSpec;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::volume::{Owner, volumes};
+use swarm_types::task::volume::{Owner, volumes, writes};
 use swarm_types::time::Timestamp;
 use swarm_types::valid;
 use swarm_types::volume::backup::VolumeBackups;
@@ -32,6 +33,7 @@ use crate::volume;
 use crate::volume::left::drop_lost;
 use crate::volume::stack_data::failed;
 use crate::volume::standby::{self, Settings, failover};
+pub(crate) use mount::{choose_follow, define};
 
 /// Defines a volume. If an equal one exists, its id is returned, as in Docker; its snapshots and its standby copy are
 /// turned on if the spec has them, and never off.
@@ -196,10 +198,7 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
     let answers =
         |task: &&Arc<Task>| draft.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
     if let Some(task) = users.iter().filter(answers).max_by_key(|task| task.is_wanted()) {
-        let remedy = match task.is_wanted() {
-            true => "stop it first, e.g. with `service scale`",
-            false => "it is stopping, try again when it has stopped",
-        };
+        let remedy = remedy_in_use(task);
         return Err(Denied::Precondition(format!(
             "volume {name} is in use by task {} on node {}: {remedy}",
             task.name(),
@@ -234,6 +233,14 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
     standby::data_replaced(&mut volume, draft.now());
     draft.put_volume(volume);
     Ok(())
+}
+
+/// Returns what a user does about a task that still uses the data which is to be given up.
+pub(super) fn remedy_in_use(task: &Task) -> &'static str {
+    match task.is_wanted() {
+        true => "stop it first, e.g. with `service scale`",
+        false => "it is stopping, try again when it has stopped",
+    }
 }
 
 /// Fails unless the node is a member and may have data of the volume.
@@ -335,55 +342,14 @@ pub(crate) fn on_nodes(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
     }
 }
 
-/// Returns the tasks that run with a volume, or are about to.
+/// Returns the tasks that run with a volume, or are about to; writers first.
 pub fn users(view: &View, name: &str) -> Vec<Arc<Task>> {
     let has_it = |task: &&Arc<Task>| volumes(&task.spec, Owner::of(task)).any(|volume| volume.name == name);
     let Some(volume) = view.volume_by_name(name) else { return Vec::new() };
     let tasks = volume.nodes.iter().flat_map(|node| view.tasks_on_node(node)).filter(|task| task.is_live());
-    tasks.filter(has_it).cloned().collect()
-}
-
-/// Sets new mounts to follow the data of their volume; a mount that was in `before` keeps its rule.
-pub(crate) fn choose_follow(before: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
-    let is_open = |mount: &Mount| {
-        let MountKind::Volume(volume) = &mount.kind else { return None };
-        let before = before.and_then(|spec| spec.task.container.follow_of(mount));
-        let follow = before.unwrap_or(Follow::Require);
-        (volume.follow == Follow::Unset && !mount.source.is_empty() && follow != Follow::Unset)
-            .then_some(follow)
-    };
-    let chosen: Vec<Option<Follow>> = spec.task.container.mounts.iter().map(is_open).collect();
-    if spec.mode.is_per_node() || chosen.iter().all(Option::is_none) {
-        return;
-    }
-    for (mount, follow) in Arc::make_mut(&mut spec.task).container.mounts.iter_mut().zip(chosen) {
-        if let (MountKind::Volume(volume), Some(follow)) = (&mut mount.kind, follow) {
-            volume.follow = follow;
-        }
-    }
-}
-
-/// Defines the missing volumes of a service's mounts, and copies the options of existing ones into the mounts, so that
-/// every node creates the same volume. Names that are templates are defined when a task gets them.
-pub(crate) fn define(draft: &mut Draft, spec: &mut ServiceSpec) -> Result<(), Denied> {
-    let mut settled = Vec::new();
-    for (at, mount) in spec.task.container.mounts.iter().enumerate() {
-        let MountKind::Volume(volume) = &mount.kind else { continue };
-        if mount.source.is_empty() || mount.source.contains("{{") {
-            continue;
-        }
-        let known = draft.volume_by_name(&mount.source).map(|known| known.spec.options.clone());
-        match known {
-            Some(options) if volume.options.is_empty() && !options.is_empty() => settled.push((at, options)),
-            _ => drop(create(draft, wanted(&mount.source, volume))?),
-        }
-    }
-    for (at, options) in settled {
-        if let MountKind::Volume(volume) = &mut Arc::make_mut(&mut spec.task).container.mounts[at].kind {
-            volume.options = options;
-        }
-    }
-    Ok(())
+    let mut users: Vec<Arc<Task>> = tasks.filter(has_it).cloned().collect();
+    users.sort_by_key(|task| !writes(task, name));
+    users
 }
 
 fn wanted(name: &str, mount: &VolumeMount) -> VolumeSpec {
@@ -401,8 +367,9 @@ fn wanted(name: &str, mount: &VolumeMount) -> VolumeSpec {
 mod tests {
     use super::*;
     use crate::control;
-    use swarm_types::container::Mount;
+    use swarm_types::container::{Mount, MountKind};
     use swarm_types::id::{IdSource, Seed};
+    use swarm_types::service::ServiceSpec;
     use swarm_types::testing::service;
     use swarm_types::time::Timestamp;
 

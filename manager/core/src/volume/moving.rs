@@ -1,7 +1,7 @@
 //! Moves of volumes: the steps by which the data of a volume gets to another node.
 //!
 //! Reads:   volumes, the services and tasks that use them, nodes.
-//! Writes:  Volume: `moving`, the copies of both nodes.
+//! Writes:  Volume: `moving`, the copies of both nodes; updates that have waited for the move.
 //! Never:   copies data: the leader does that between two steps.
 //! Start:   [`begin`], [`next`].
 //!
@@ -15,14 +15,13 @@
 //! is the newest again if no task could start with the new one. As soon as a task has run there it may have written
 //! data, so there is no way back from then on.
 
+mod start;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::node::{Availability, Node, NodeState};
-use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
-use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::LEVEL;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove};
@@ -31,11 +30,10 @@ use crate::control::Denied;
 use crate::store::{Draft, View};
 use crate::volume::control::{on_nodes, services_with, users};
 use crate::volume::left::drop_lost;
+use crate::volume::pinned;
 
 /// Time for a task to run with the moved data, including the time until it is healthy.
 const STARTS_WITHIN: Duration = Duration::from_secs(300);
-/// Time for a task to get a node.
-const PLACED_WITHIN: Duration = Duration::from_secs(10);
 /// A pass that takes less than this leaves so few changes that the tasks can be stopped.
 const SHORT_PASS: Duration = Duration::from_millis(1500);
 /// Most passes while tasks use the volume: they may write faster than the data can be copied.
@@ -153,10 +151,9 @@ fn node_accepts(view: &View, volume: &Volume, to: &NodeId) -> Result<(), Denied>
 /// Fails if a service that uses a volume may not run on the node.
 pub(crate) fn services_allow(view: &View, name: &str, to: &NodeId) -> Result<(), Denied> {
     let Some(service) = excluded(view, name, to) else { return Ok(()) };
-    let to = view.node_name(to);
+    let (steps, to) = (pinned::steps(view, &service, to), view.node_name(to));
     Err(Denied::Precondition(format!(
-        "service {service} uses volume {name}, and its constraints exclude node {to}: change them first with \
-         `swarmctl service update`"
+        "service {service} uses volume {name}, and its constraints exclude node {to}: {steps}"
     )))
 }
 
@@ -261,7 +258,11 @@ pub(crate) fn choose(draft: &Draft, volume: &mut Volume, node: NodeId, copy: Vol
 /// Ends a move. Tasks continue with the newest copy.
 pub fn end(draft: &mut Draft, id: &VolumeId, moving: &VolumeMove) {
     if let Ok(volume) = current(draft, id, moving) {
+        let name = volume.spec.annotations.name.clone();
         draft.put_volume(Volume { moving: None, ..volume });
+        if moving.step == MoveStep::Starting {
+            pinned::resume_updates(draft, &name, &moving.from);
+        }
     }
 }
 
@@ -323,7 +324,7 @@ pub fn next(view: &View, volume: &Volume, moving: &VolumeMove, now: Timestamp) -
         }
         MoveStep::Stopped if has_users() => Action::Wait(None),
         MoveStep::Copying | MoveStep::Stopped => Action::Copy,
-        MoveStep::Starting => started(view, name, moving, now),
+        MoveStep::Starting => start::started(view, name, moving, now),
         MoveStep::Returning => {
             let until = moving.step_at.plus(STARTS_WITHIN);
             if is_down(&moving.to) || !has_users() || now >= until {
@@ -333,59 +334,6 @@ pub fn next(view: &View, volume: &Volume, moving: &VolumeMove, now: Timestamp) -
             }
         }
     }
-}
-
-/// Decides whether the tasks have started with the moved data.
-fn started(view: &View, name: &str, moving: &VolumeMove, now: Timestamp) -> Action {
-    let has_it = |task: &&Arc<Task>| {
-        task.slot != 0 && volumes(&task.spec, Owner::of(task)).any(|volume| volume.name == name)
-    };
-    let services = view.services().filter(|service| service.spec.uses_volume(&service.id, name));
-    let tasks = services.flat_map(|service| view.tasks_of_service(&service.id)).filter(has_it);
-    // Before this step, no task used the volume on the node.
-    let is_new = |task: &Task| task.node == moving.to && task.status.applied_at >= moving.step_at;
-    let (new, others): (Vec<_>, Vec<_>) = tasks.partition(|task| is_new(task));
-    let has_run =
-        |task: &Task| !task.status.running_since.is_zero() || task.status.state == TaskState::Complete;
-    if new.iter().any(|task| has_run(task)) {
-        return Action::End;
-    }
-    let has_failed =
-        |task: &&&Arc<Task>| matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
-    if let Some(task) = new.iter().find(has_failed) {
-        return Action::GoBack(format!("task {} did not start there: {}", task.name(), task.status.err));
-    }
-    let mut wanted = new.iter().chain(&others).filter(|task| task.is_wanted() && task.is_live());
-    let Some(task) = wanted.next() else { return Action::End };
-    if view.node(&moving.to).is_none_or(|node| node.status.state == NodeState::Down) {
-        return Action::GoBack("the node went down before a task ran there".into());
-    }
-    if task.node.is_empty() && waits_for_another(view, task, name, &moving.to) {
-        return Action::End;
-    }
-    let (placed_until, until) = (moving.step_at.plus(PLACED_WITHIN), moving.step_at.plus(STARTS_WITHIN));
-    match task.node.is_empty() {
-        true if now >= placed_until => {
-            Action::GoBack(format!("task {} cannot run there: {}", task.name(), task.status.err))
-        }
-        true => Action::Wait(Some(placed_until)),
-        false if now >= until => Action::GoBack(format!(
-            "task {} was not running and healthy within {} s",
-            task.name(),
-            STARTS_WITHIN.as_secs()
-        )),
-        false => Action::Wait(Some(until)),
-    }
-}
-
-/// True if a task has another volume whose data is not on the node: its volumes are moved one after the other.
-fn waits_for_another(view: &View, task: &Task, name: &str, node: &NodeId) -> bool {
-    let is_elsewhere = |name: &str| {
-        let volume = view.volume_by_name(name).filter(|volume| !volume.spec.is_shared());
-        volume.and_then(|volume| volume.newest()).is_some_and(|(newest, _)| newest != *node)
-    };
-    let mut others = volumes(&task.spec, Owner::of(task)).filter(|volume| volume.name != name);
-    others.any(|volume| is_elsewhere(&volume.name))
 }
 
 #[cfg(test)]

@@ -18,13 +18,16 @@ use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::resources::{NANO_CPU, Resources};
+use swarm_types::time::Timestamp;
 
 use super::trial::{Side, Solution, Step, Trial};
 use super::{Action, Remedy, counted};
 use crate::control::history;
 use crate::control::resolve;
-use crate::scheduler::filter::{cpus, fits_forever};
-use crate::store::View;
+use crate::scheduler::filter::{FilterReason, cpus, fits_forever};
+use crate::scheduler::node_info::NodeInfo;
+use crate::store::{Draft, View};
+use crate::volume::moving;
 
 /// Returns the changes of nodes and those of the service with which `tasks` waiting tasks find a node.
 pub(super) fn for_waiting(trial: &Trial<'_>, tasks: u64) -> Vec<Remedy> {
@@ -32,6 +35,25 @@ pub(super) fn for_waiting(trial: &Trial<'_>, tasks: u64) -> Vec<Remedy> {
     let mut remedies: Vec<Remedy> = solutions.map(|solution| of_solution(trial, &solution, tasks)).collect();
     remedies.dedup();
     remedies
+}
+
+/// Returns the moves with which a paused update continues, whose constraints exclude the node of its volumes.
+pub(super) fn follow_constraints(trial: &Trial<'_>) -> Option<Remedy> {
+    let view = trial.view;
+    let moves = |info: &NodeInfo| {
+        let step = |reason| {
+            let FilterReason::Volume(name) = reason else { return None };
+            let volume = view.volume_by_name(&name)?;
+            let from = view.node(&volume.newest()?.0)?;
+            let mut draft = Draft::new(view.clone(), Timestamp::ZERO);
+            let helps = !fits_forever(&trial.demand.spec, from)
+                && moving::begin(&mut draft, &volume.id, info.id()).is_ok();
+            helps.then(|| command(view, &info.id(), &Step::Move(name)))
+        };
+        trial.obstacles(info).into_iter().map(step).collect::<Option<Vec<Action>>>()
+    };
+    let steps = trial.nodes.iter().filter_map(moves).find(|steps| !steps.is_empty())?;
+    Some(Remedy { steps, effect: "the data moves, and the update continues".to_owned() })
 }
 
 fn of_solution(trial: &Trial<'_>, solution: &Solution, waiting: u64) -> Remedy {
@@ -224,7 +246,7 @@ pub(super) fn for_closed_port(service: &Service, problem: &NetworkProblem) -> Op
 }
 
 /// Returns a word for a shell.
-pub(super) fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=,".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -118,7 +118,9 @@ fn update(query: &Query<'_>, service: &Service) -> Option<Finding> {
     let mut finding = Finding::new(topic, &service.spec.annotations.name, status.message.clone());
     if topic == Topic::Failed && no_room_for(view, service).is_some() {
         let nodes: Vec<&Arc<Node>> = view.nodes().collect();
-        finding.details = waiting::obstacles(&waiting::trial_of_template(view, service, &nodes));
+        let trial = waiting::trial_of_template(view, service, &nodes);
+        finding.details = waiting::obstacles(&trial);
+        finding.remedies.extend(remedy::follow_constraints(&trial));
     } else if topic == Topic::Failed {
         let has_failed = |task: &&Arc<Task>| {
             task.spec_version == service.spec_version

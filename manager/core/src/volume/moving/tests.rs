@@ -2,10 +2,12 @@ use std::time::Duration;
 
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::id::ServiceId;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing::{SpecBuilder, service};
 use swarm_types::volume::snapshot::DeploySnapshot;
 use swarm_types::volume::standby::{Failover, Standby, StandbyCopy};
 
+use super::start::PLACED_WITHIN;
 use super::*;
 use crate::testbed::{Testbed, runs};
 use crate::volume::left::Change;
@@ -31,9 +33,15 @@ struct Moving {
 
 impl Moving {
     fn begin() -> Moving {
-        let mut world = Testbed::new(&["a", "b"]);
-        let db = world.service(spec("db:1").build());
-        world.settle(HOUR);
+        Moving::after([spec("db:1")])
+    }
+    /// Begins the move after these deploys, the last of which is that of the database.
+    fn after(specs: impl IntoIterator<Item = SpecBuilder>) -> Moving {
+        let (mut world, mut db) = (Testbed::new(&["a", "b"]), ServiceId::default());
+        for spec in specs {
+            db = world.service(spec.build());
+            world.settle(HOUR);
+        }
         let volume = world.view().volume_by_name("data").unwrap().clone();
         let (from, _) = volume.newest().unwrap();
         let to: NodeId = if from == "a".into() { "b".into() } else { "a".into() };
@@ -382,4 +390,28 @@ fn a_new_leader_leaves_the_tasks_of_a_rollback_stopped() {
         m.draft(|volume| (volume.moving, volume.deploy_snapshot) = (moving, Some(Box::new(snapshot))));
     assert!(resume(&mut draft, m.world.now).is_empty());
     assert_eq!(draft.volume(&m.id).unwrap().moving, moving);
+}
+
+#[test]
+fn a_pinned_database_that_fails_on_the_new_node_returns_although_its_reader_runs() {
+    let reader = spec("web:1").with(|spec, task| {
+        (spec.annotations.name, task.container.mounts[0].read_only) = ("web".into(), true)
+    });
+    let pinned = |node| spec("db:1").constraint(&format!("node.hostname=={node}"));
+    let mut m = Moving::after([reader, pinned("a"), pinned("b")]);
+    assert_eq!(users(&m.world.view(), "data")[0].service, m.db, "the writer comes first");
+    let refusal = services_allow(&m.world.view(), "data", &"a".into()).unwrap_err().to_string();
+    assert!(refusal.contains("`swarmctl service update --constraint-rm node.hostname==b db`"), "{refusal}");
+    m.step(stop);
+    m.world.settle(HOUR);
+    m.world.crashing.push("db:1".into());
+    m.step(arrive);
+    m.world.settle(SECOND);
+    assert!(matches!(m.next(), Action::GoBack(why) if why.contains("did not start")), "{:?}", m.next());
+    m.step(go_back);
+    m.world.crashing.clear();
+    m.world.settle(HOUR);
+    m.end();
+    m.world.settle(HOUR);
+    assert_eq!(m.places(), ["a".into()]);
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::volume::{Owner, volumes};
+use swarm_types::task::volume::writes;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeCopy};
 
@@ -25,11 +25,7 @@ use crate::store::View;
 /// task, none has run with the new copy. Empty if no task is going to write, as it would never be replaced.
 pub(super) fn last_writer(view: &View, volume: &Volume, from: &NodeId) -> TaskId {
     let name = name_of(volume);
-    let writes = |task: &Arc<Task>| {
-        task.is_wanted()
-            && task.is_live()
-            && volumes(&task.spec, Owner::of(task)).any(|one| one.name == name && !one.read_only)
-    };
+    let writes = |task: &Arc<Task>| task.is_wanted() && task.is_live() && writes(task, name);
     volume.copies.get(from).filter(|_| view.tasks().any(writes)).map(|copy| copy.task).unwrap_or_default()
 }
 
