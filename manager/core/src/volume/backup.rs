@@ -5,9 +5,10 @@
 //! Never:   decides when a volume is saved: see `volume_schedule`.
 //! Start:   [`set_target`], [`set_policy`], [`hold`], [`begin_restore`].
 //!
-//! Files in reading order: `target.rs`, `schedule.rs`. In other crates: `types/src/volume/backup.rs`,
+//! Files in reading order: `target.rs`, `schedule.rs`, `obstacle.rs`. In other crates: `types/src/volume/backup.rs`,
 //! `manager/server/src/volume/backup.rs`.
 
+pub mod obstacle;
 pub mod schedule;
 mod target;
 

@@ -125,6 +125,20 @@ pub fn written_with(view: &View, name: &str) -> BTreeSet<String> {
     others
 }
 
+/// Returns the local volumes that a restore of this one would need from the same instant.
+pub fn companions(view: &View, name: &str) -> BTreeSet<String> {
+    let node =
+        |name: &str| Some(view.volume_by_name(name).filter(|one| one.spec.options.is_empty())?.newest()?.0);
+    let (mut found, mut pending) = (BTreeSet::new(), vec![name.to_owned()]);
+    while let Some(next) = pending.pop() {
+        if node(&next).is_some() && node(&next) == node(name) && found.insert(next.clone()) {
+            pending.extend(written_with(view, &next));
+        }
+    }
+    found.remove(name);
+    found
+}
+
 /// Returns the newest snapshot whose id begins with `id`, and that is not later than `until` unless that is zero.
 ///
 /// # Errors

@@ -2,7 +2,7 @@
 //!
 //! Reads:   the cluster's place for backups; volumes and the times of their copies.
 //! Writes:  nothing.
-//! Never:   wants a place while volumes are only being tried out.
+//! Never:   wants a place while volumes without a schedule are only being tried out.
 //! Start:   [`conditions`].
 
 use std::time::Duration;
@@ -13,7 +13,9 @@ use swarm_types::volume::Volume;
 
 use super::rule::Condition;
 use crate::store::View;
+use crate::volume::backup::obstacle::{self, Obstacle};
 use crate::volume::backup::schedule::late_since;
+use crate::volume::control::services_with;
 
 /// Time for which a backup fails before that is an alert: it is tried again and again.
 const FAILING: Duration = Duration::from_secs(1800);
@@ -32,6 +34,7 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         let has_data = |volume: &Volume| {
             let age = now.since(volume.meta.created_at);
             volume.newest().is_some() && volume.spec.options.is_empty() && age >= TRIED_OUT
+                || obstacle::of(view, volume).is_some()
         };
         let count = view.volumes().filter(|volume| has_data(volume)).count();
         if count > 0 && !target.is_refused {
@@ -44,6 +47,11 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         return found;
     }
     for volume in view.volumes() {
+        let name = &volume.spec.annotations.name;
+        if let Some(obstacle) = obstacle::of(view, volume).or_else(|| without_service(view, volume, now)) {
+            add(AlertKind::BackupLate, volume.id.to_string(), name, format!("it {obstacle}"));
+            continue;
+        }
         let Some(last) = late_since(volume, now).or_else(|| failing_since(volume, now)) else { continue };
         let backups = &volume.backups;
         let newest = match backups.newest.is_zero() {
@@ -51,10 +59,17 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
             false => format!("its newest backup is from {last}"),
         };
         let why = if backups.error.is_empty() { String::new() } else { format!(": {}", backups.error) };
-        let name = &volume.spec.annotations.name;
         add(AlertKind::BackupLate, volume.id.to_string(), name, format!("{newest}{why}"));
     }
     found
+}
+
+/// Finds a scheduled volume that has got no service in time. Standalone containers may write to it, which is not recorded.
+fn without_service(view: &View, volume: &Volume, now: Timestamp) -> Option<Obstacle> {
+    volume.spec.backup.as_ref()?.schedule.as_ref()?;
+    let is_overdue = volume.newest().is_none() && now.since(volume.backups.since) >= TRIED_OUT;
+    (is_overdue && services_with(view, &volume.spec.annotations.name).is_empty())
+        .then_some(Obstacle::NoWriter)
 }
 
 /// Returns the time of the newest copy of a volume if a later one was due and fails: a month may pass until it is late.
@@ -100,7 +115,7 @@ mod tests {
         let mut volume = Volume { id: "v".into(), ..Volume::default() };
         volume.meta.created_at = START;
         volume.spec.annotations.name = "data".into();
-        let schedule = Some(Schedule::parse(schedule).unwrap());
+        let schedule = (!schedule.is_empty()).then(|| Schedule::parse(schedule).unwrap());
         volume.spec.backup = Some(BackupPolicy { schedule, ..BackupPolicy::default() });
         volume.copies.insert("n".into(), VolumeCopy { started_at: START, ..VolumeCopy::default() });
         (volume.backups.newest, volume.backups.error) = (START, error.into());
@@ -117,6 +132,23 @@ mod tests {
     }
 
     #[test]
+    fn a_schedule_that_cannot_run_is_an_alert() {
+        let mut draft = Draft::new(View::default(), START);
+        let mut cluster = Cluster { id: "c".into(), ..Cluster::default() };
+        cluster.backup_target.url = "/b".into();
+        draft.put_cluster(cluster);
+        let mut volume = Volume { id: "v".into(), ..Volume::default() };
+        volume.spec.backup =
+            Some(BackupPolicy { schedule: Schedule::parse("monthly").ok(), ..BackupPolicy::default() });
+        volume.backups.since = START;
+        draft.put_volume(volume.clone());
+        assert_eq!([HOUR, TRIED_OUT].map(|after| conditions(&draft, START.plus(after)).len()), [0, 1]);
+        volume.spec.options.insert("type".into(), "nfs".into());
+        draft.put_volume(volume);
+        assert!(conditions(&draft, START)[0].1.text.contains("mounted with options"));
+    }
+
+    #[test]
     fn a_monthly_backup_that_fails_is_an_alert_on_the_same_day() {
         let due = Schedule::parse("monthly").unwrap().next(START).since(START);
         let after = |error, time| alerts_of("monthly", error, ("/b", false), due + time).len();
@@ -127,7 +159,9 @@ mod tests {
 
     #[test]
     fn a_missing_place_is_reported_until_a_user_decides() {
-        assert_eq!(alerts("", false, HOUR), [], "the cluster is being tried out");
+        let unscheduled = |after| alerts_of("", "", ("", false), after);
+        assert_eq!(unscheduled(HOUR), [], "the cluster is being tried out");
+        assert_eq!(alerts("", false, Duration::ZERO), unscheduled(HOUR * 25), "a schedule needs it at once");
         let [(AlertKind::NoBackupTarget, text)] = &alerts("", false, HOUR * 25)[..] else {
             panic!("one alert")
         };
