@@ -201,6 +201,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/CopyImage", USERS),
     ("/swarm.v1.NodeApi/GetMachineState", USERS),
     ("/swarm.v1.NodeApi/ProbeAddress", MANAGERS),
+    ("/swarm.v1.NodeApi/SurveyPaths", MANAGERS),
     ("/swarm.v1.NodeApi/OfferBuildStep", MANAGERS),
     ("/swarm.v1.NodeApi/OfferImage", MANAGERS),
     ("/swarm.v1.NodeApi/OfferSnapshot", MANAGERS),

@@ -7,6 +7,7 @@ mod certificate;
 mod cluster;
 mod container;
 mod data;
+mod directory;
 mod floating;
 mod isolation;
 mod job_schedule;

@@ -80,6 +80,8 @@ pub struct Cluster {
     pub addresses: BTreeMap<IpAddr, FloatingAddress>,
     /// Logins to the web interface.
     pub web: crate::web::WebAccess,
+    /// Sources of bind mounts, by path.
+    pub directories: BTreeMap<String, crate::volume::directory::Directory>,
 }
 
 impl Cluster {

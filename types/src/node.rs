@@ -46,6 +46,8 @@ pub struct Node {
     /// Tags that were loaded or pulled on all nodes while this one was away, each with the ID of its new image. The node gets no
     /// task with such a tag until its own image of that name is removed.
     pub outdated_tags: BTreeMap<String, String>,
+    /// What the node has at the sources of bind mounts, by path.
+    pub directories: BTreeMap<String, crate::volume::directory::DirectoryCopy>,
 }
 
 /// Settings of a node, as the user specifies them.

@@ -133,6 +133,8 @@ pub struct Task {
     pub slot: u64,
     /// Node of the task; empty until one is chosen. Never changes after that.
     pub node: NodeId,
+    /// Time at which the scheduler assigned the task to its node; zero: it has not, or a manager before 0.6.0 has.
+    pub assigned_at: Timestamp,
     /// Spec from which the task was created.
     pub spec: Arc<TaskSpec>,
     /// Value of [`crate::service::Service::spec_version`] when the task was created, or after a later rotation if it had finished.
@@ -253,6 +255,8 @@ pub struct Attempt {
     pub window_start: Timestamp,
     /// Number of early failures in a row; only counted while the delay may grow.
     pub failures: u32,
+    /// Number of tasks in a row that nodes have rejected for a missing directory.
+    pub rejections: u32,
 }
 
 /// Value of [`Task::service`] for a container that a user started on the node, and that belongs to no service.
@@ -291,6 +295,18 @@ impl Task {
     /// True if the node rejected the task because a directory does not exist, which another node may have.
     pub fn lacks_folder(&self) -> bool {
         self.status.state == TaskState::Rejected && self.status.reason == TaskReason::NoBindSource
+    }
+    /// Returns the time from which the program could write, by the leader's clock; none if it is not known to have started.
+    /// A program that ends early is never reported as running, so its time is the earliest possible one.
+    pub fn started_at(&self) -> Option<Timestamp> {
+        let status = &self.status;
+        if !status.running_since.is_zero() {
+            return Some(status.running_since);
+        }
+        let has_exited =
+            matches!(status.state, TaskState::Failed | TaskState::Shutdown) && status.container.is_some();
+        (has_exited || status.state == TaskState::Complete)
+            .then(|| self.assigned_at.max(self.meta.created_at))
     }
     /// True if the task has ended and its slot was removed. It stays only for its logs.
     pub fn is_only_history(&self) -> bool {

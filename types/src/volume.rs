@@ -1,10 +1,11 @@
 //! Volumes: data that outlives the tasks that use it. The cluster stores the definition, the nodes store the data.
 //!
-//! Files in reading order: `snapshot.rs`, `backup.rs`, `backup_command.rs`, `replaced.rs`, `standby.rs`. In other
+//! Files in reading order: `snapshot.rs`, `backup.rs`, `backup_command.rs`, `replaced.rs`, `standby.rs`, `directory.rs`. In other
 //! crates: `manager/core/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod backup;
 pub mod backup_command;
+pub mod directory;
 pub mod replaced;
 pub mod snapshot;
 pub mod standby;

@@ -143,7 +143,13 @@ fn choose_only(name: &str, nodes: u64, tasks: usize, constrained: bool) {
     let mut table = NodeTable::default();
     (0..nodes).for_each(|n| table.put_node(&Arc::new(node(n))));
     let service = service(0, constrained);
-    let group = GroupKey { service: service.id, spec_version: 1, slot: 0, predecessor: TaskId::default() };
+    let group = GroupKey {
+        service: service.id,
+        spec_version: 1,
+        slot: 0,
+        home_slot: 0,
+        predecessor: TaskId::default(),
+    };
     let (mut left, mut chosen) = (tasks, 0);
     let (time, ()) = timed(|| {
         while left > 0 {

@@ -40,6 +40,7 @@ use crate::node::dispatcher::Statuses;
 use crate::plan::Plan;
 use crate::service::update::policy;
 use crate::store::{Draft, Object, Refused, Store, Transaction, View};
+use crate::volume::directory::survey::{Survey, is_unplaced};
 
 /// Most steps of a forecast.
 const MOST_STEPS: usize = 10_000;
@@ -123,7 +124,8 @@ impl DryRun {
         let mut is_at_rest = false;
         while !is_at_rest && self.is_within_limits() && may_continue() {
             self.report();
-            is_at_rest = !(self.pass() || self.end_jobs() || self.move_volumes() || self.jump());
+            is_at_rest =
+                !(self.pass() || self.end_survey() || self.end_jobs() || self.move_volumes() || self.jump());
         }
         is_at_rest
     }
@@ -209,6 +211,16 @@ impl DryRun {
     fn set_state(&mut self, view: &View, task: &Task, state: TaskState) {
         let status = TaskStatus { state, at: self.now, ..TaskStatus::default() };
         self.statuses.take(view, &task.node, task.id, status, self.now);
+    }
+
+    /// Lets tasks continue with the last reports on their directories. True if any has waited.
+    fn end_survey(&mut self) -> bool {
+        let mut draft = Draft::new(self.store.view(), self.now);
+        if !self.services.iter().flat_map(|id| draft.tasks_of_service(id)).any(|task| is_unplaced(task)) {
+            return false;
+        }
+        Survey::due(&draft, self.now).record(&mut draft, &Default::default());
+        !draft.is_empty() && self.commit(draft.into_transaction()).is_ok()
     }
 
     /// Lets the running tasks of changed jobs succeed. True if there were any.

@@ -57,8 +57,9 @@ pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
 
 /// Control loops of a pass, in order; sessions, addresses and statuses run before them.
 pub const LOOPS: &[(&str, Restore)] = &[
-    // First, so that the use of a volume is recorded before another loop deletes the task.
+    // First, so that the use of a volume or directory is recorded before another loop deletes the task.
     ("copies", |view| Box::new(Copies::restore(view))),
+    ("homes", |view| Box::new(crate::volume::directory::homes::Homes::restore(view))),
     // Before the scheduler, so that the tasks that it places have leases.
     ("standby", |view| Box::new(Standbys::restore(view))),
     ("exposure", |view| Box::new(Exposure::restore(view))),

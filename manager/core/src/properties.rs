@@ -284,6 +284,7 @@ fn latest(view: &View, events: &[Event]) -> Vec<Event> {
 fn check_loops(world: &Testbed) {
     let Loops {
         copies,
+        homes,
         standbys,
         exposure,
         logins,
@@ -299,6 +300,7 @@ fn check_loops(world: &Testbed) {
         reaper,
     } = &world.loops;
     check_loop::<Copies>("copies", copies, world);
+    check_loop::<crate::volume::directory::homes::Homes>("homes", homes, world);
     check_loop::<crate::volume::standby::control_loop::Standbys>("standby", standbys, world);
     check_loop::<Exposure>("exposure", exposure, world);
     check_loop::<crate::web::login::EndedLogins>("logins", logins, world);

@@ -67,6 +67,7 @@ pub enum Reason {
     ContainersPlaced,
     // Volumes.
     VolumeUsed,
+    DirectoryUsed,
     VolumeMoves,
     Standby,
     NeedsLease,
@@ -132,6 +133,7 @@ impl Reason {
             Reason::NodeNumbered => "given a number and its entry",
             Reason::ContainersPlaced => "its containers' places on networks",
             Reason::VolumeUsed => "a task runs with it, or did",
+            Reason::DirectoryUsed => "a task has used a directory",
             Reason::VolumeMoves => "its volume is being moved, saved or restored",
             Reason::Standby => "its leases or its standby copy",
             Reason::NeedsLease => "its volume now has a standby copy",

@@ -36,6 +36,7 @@ use crate::task::enforcer::Enforcer;
 use crate::task::reaper::Reaper;
 use crate::task::restart::Restart;
 use crate::volume::copies::Copies;
+use crate::volume::directory::homes::Homes;
 use crate::volume::standby::control_loop::Standbys;
 use crate::web::login::EndedLogins;
 
@@ -43,6 +44,7 @@ use crate::web::login::EndedLogins;
 #[derive(Debug, Clone)]
 pub(crate) struct Loops {
     pub(crate) copies: Copies,
+    pub(crate) homes: Homes,
     pub(crate) standbys: Standbys,
     pub(crate) exposure: Exposure,
     pub(crate) logins: EndedLogins,
@@ -62,6 +64,7 @@ impl Loops {
     pub(crate) fn restore(view: &View) -> Loops {
         Loops {
             copies: Copies::restore(view),
+            homes: Homes::restore(view),
             standbys: Standbys::restore(view),
             exposure: Exposure::restore(view),
             logins: EndedLogins::restore(view),
@@ -84,6 +87,7 @@ impl Loops {
 
     fn each(&mut self, mut f: impl FnMut(&mut dyn Loop)) {
         f(&mut self.copies);
+        f(&mut self.homes);
         f(&mut self.standbys);
         f(&mut self.exposure);
         f(&mut self.logins);

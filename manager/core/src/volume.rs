@@ -6,12 +6,13 @@
 //! Start:   [`control`], [`copies`].
 //!
 //! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `writers.rs`, `left.rs`, `moving.rs`, `pinned.rs`, `snapshot.rs`, `backup.rs`,
-//! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
+//! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`, `directory.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod anonymous;
 pub mod backup;
 pub mod control;
 pub mod copies;
+pub mod directory;
 pub mod held;
 pub mod left;
 pub mod moving;

@@ -144,6 +144,7 @@ fn start_loops(shared: &Arc<Shared>) -> Supervised {
     loops.spawn_loop("standby copies", crate::volume::standby::copy::run);
     loops.spawn_loop("failover", crate::volume::standby::failover::run);
     loops.spawn_loop("volume survey", crate::volume::survey::run);
+    loops.spawn_loop("directory survey", crate::volume::directory::run);
     loops.spawn_loop("volume backups", |shared| async move { crate::volume::backup::run(&shared).await });
     loops.spawn_loop("certificates", |shared| async move { crate::domain::certificate::run(&shared).await });
     loops.spawn_loop("address hooks", crate::address::run_hooks);

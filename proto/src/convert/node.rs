@@ -162,6 +162,7 @@ impl From<&Node> for v1::Node {
                 .map(|m| v1::ManagerMembership { raft_id: m.raft_id, addr: m.addr.clone() }),
             removed_volumes: n.removed_volumes.clone(),
             outdated_tags: n.outdated_tags.clone(),
+            directories: n.directories.iter().map(|(path, one)| (path.clone(), one.into())).collect(),
         }
     }
 }
@@ -221,6 +222,7 @@ impl TryFrom<v1::Node> for Node {
             manager: n.manager.map(|m| ManagerMembership { raft_id: m.raft_id, addr: m.addr }),
             removed_volumes: n.removed_volumes,
             outdated_tags: n.outdated_tags,
+            directories: n.directories.into_iter().map(|(path, one)| (path, one.into())).collect(),
         })
     }
 }

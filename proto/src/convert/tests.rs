@@ -117,6 +117,7 @@ fn objects_come_back_the_same() {
     cluster.spec.force_rotate = 3;
     cluster.spec.auto_rebalance = true;
     cluster.rebalancing = samples::full_rebalancing();
+    cluster.directories = [("/srv".into(), samples::full_directory())].into();
     cluster.addresses.insert("2001:db8::50".parse().unwrap(), networks::full_address());
     cluster.spec.restart_max_delay = Duration::from_secs(78);
     cluster.spec.autolock = true;

@@ -2202,6 +2202,12 @@ pub struct Task {
     /// Ports on which the task must listen before it counts as running, unless it has a health check.
     #[prost(message, optional, tag = "17")]
     pub awaited: ::core::option::Option<AwaitedPorts>,
+    /// Time at which the task was assigned to its node.
+    #[prost(uint64, tag = "1200")]
+    pub assigned_at_ms: u64,
+    /// Number of preceding tasks in a row that nodes have rejected for a missing directory.
+    #[prost(uint32, tag = "1201")]
+    pub attempt_rejections: u32,
 }
 /// Ports on which the predecessor of a task has listened.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2537,6 +2543,110 @@ pub struct Node {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// What the node has at the sources of bind mounts, by path.
+    #[prost(btree_map = "string, message", tag = "1200")]
+    pub directories: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DirectoryCopy,
+    >,
+}
+/// A node's report on the source of a bind mount.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathReport {
+    /// False if the path is missing, an empty file, or a tree of empty directories.
+    #[prost(bool, tag = "1")]
+    pub has_files: bool,
+    /// The path is on a network file system, or is a socket or a device.
+    #[prost(bool, tag = "2")]
+    pub is_shared: bool,
+    /// Equal on nodes that run on one kernel and see the same directory. 0 if the path is missing.
+    #[prost(fixed64, tag = "3")]
+    pub identity: u64,
+}
+/// What a node has at the source of a bind mount.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectoryCopy {
+    #[prost(message, optional, tag = "1")]
+    pub report: ::core::option::Option<PathReport>,
+    #[prost(enumeration = "directory_copy::Origin", tag = "2")]
+    pub origin: i32,
+}
+/// Nested message and enum types in `DirectoryCopy`.
+pub mod directory_copy {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Origin {
+        Empty = 0,
+        /// The files were there before any task wrote to the path.
+        Provided = 1,
+        /// A user has put them there since.
+        Copied = 2,
+        /// Tasks have written them.
+        Written = 3,
+    }
+    impl Origin {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Empty => "EMPTY",
+                Self::Provided => "PROVIDED",
+                Self::Copied => "COPIED",
+                Self::Written => "WRITTEN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "EMPTY" => Some(Self::Empty),
+                "PROVIDED" => Some(Self::Provided),
+                "COPIED" => Some(Self::Copied),
+                "WRITTEN" => Some(Self::Written),
+                _ => None,
+            }
+        }
+    }
+}
+/// The nodes on which slots have used the source of a bind mount.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Directory {
+    /// Start of the last survey for which a task has waited.
+    #[prost(uint64, tag = "1")]
+    pub surveyed_at_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub homes: ::prost::alloc::vec::Vec<directory::Home>,
+}
+/// Nested message and enum types in `Directory`.
+pub mod directory {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Home {
+        #[prost(string, tag = "1")]
+        pub service_name: ::prost::alloc::string::String,
+        /// 0 stands for the only replica of the service.
+        #[prost(uint64, tag = "2")]
+        pub slot: u64,
+        /// Empty if a user has asked for an empty directory.
+        #[prost(string, tag = "3")]
+        pub node_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub node_name: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "5")]
+        pub since_ms: u64,
+        #[prost(bool, tag = "6")]
+        pub is_written: bool,
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeDescription {
@@ -3049,6 +3159,12 @@ pub struct Cluster {
     /// Never in responses. Use the service WebAdmin.
     #[prost(message, optional, tag = "1120")]
     pub web: ::core::option::Option<WebAccess>,
+    /// Sources of bind mounts, by path. Never in responses.
+    #[prost(btree_map = "string, message", tag = "1200")]
+    pub directories: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        Directory,
+    >,
 }
 /// Who may use the web interface.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6415,6 +6531,18 @@ pub struct VolumeEntry {
     /// Names of the nodes that may have its data.
     #[prost(string, repeated, tag = "3")]
     pub node_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why its scheduled backups cannot run, and the remedy. Empty if they can, or it has no schedule.
+    #[prost(string, tag = "4")]
+    pub backup_obstacle: ::prost::alloc::string::String,
+    /// Only in GetVolume, from 0.6.0 on.
+    #[prost(message, optional, tag = "5")]
+    pub companions: ::core::option::Option<VolumeCompanions>,
+}
+/// The other local volumes that the tasks of a volume write.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeCompanions {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetVolumeRequest {
@@ -6447,6 +6575,7 @@ pub struct RemoveVolumeResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UseVolumeRequest {
+    /// A volume, or the absolute source path of a bind mount.
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
     /// Reference of the node whose copy to use. If empty, tasks start with an empty volume.
@@ -16165,6 +16294,20 @@ pub struct RemoveOwnSnapshotsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveOwnSnapshotsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SurveyPathsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SurveyPathsResponse {
+    /// By path. Paths that have not responded in time are left out.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub reports: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        PathReport,
+    >,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LayerState {
@@ -17801,6 +17944,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "ProbeAddress"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports what the node has at the sources of bind mounts.
+        pub async fn survey_paths(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SurveyPathsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SurveyPathsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/SurveyPaths",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "SurveyPaths"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Streams the recent HTTPS requests to a service's domains. Each line is a JSON object.
         pub async fn read_requests(
             &mut self,
@@ -18407,6 +18575,14 @@ pub mod node_api_server {
             request: tonic::Request<super::ProbeAddressRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ProbeAddressResponse>,
+            tonic::Status,
+        >;
+        /// Reports what the node has at the sources of bind mounts.
+        async fn survey_paths(
+            &self,
+            request: tonic::Request<super::SurveyPathsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SurveyPathsResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ReadRequests method.
@@ -21133,6 +21309,51 @@ pub mod node_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProbeAddressSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/SurveyPaths" => {
+                    #[allow(non_camel_case_types)]
+                    struct SurveyPathsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::SurveyPathsRequest>
+                    for SurveyPathsSvc<T> {
+                        type Response = super::SurveyPathsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SurveyPathsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::survey_paths(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SurveyPathsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -244,6 +244,11 @@ pub static TABLE: &[Row] = &[
     // Without these, a task counts as running after ten seconds at most.
     harmless(7, "ContainerStatus.listening"),
     harmless(7, "Task.awaited"),
+    // Managers derive these again from the tasks and from the nodes' reports.
+    harmless(7, "Cluster.directories"),
+    harmless(7, "Node.directories"),
+    harmless(7, "Task.assigned_at_ms"),
+    harmless(7, "Task.attempt_rejections"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -16,7 +16,7 @@ pub enum TaskReason {
     WaitsForService,
     /// The task starts once an earlier one on its node has ceased to write to the same volume.
     WaitsForVolume,
-    /// The task waits for the node with the newest data of a volume, or for a user who chooses another copy.
+    /// The task waits for the node with the newest data of a volume or directory, or for a user who chooses another copy.
     WaitsForData,
     /// The task was to stop, and was killed because it did not exit within its grace period.
     Killed,

@@ -55,6 +55,7 @@ use swarm_types::task::listening::Listening;
 use swarm_types::task::resources::Limits;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::time::Timestamp;
+use swarm_types::volume::directory::PathReport;
 use swarm_worker_core::container::ContainerPlan;
 use tokio::sync::{broadcast, watch};
 
@@ -278,6 +279,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns the disk pressure as in [`describe`](Self::describe), and its changes.
     fn disk_pressure(&self) -> watch::Receiver<String> {
         watch::channel(String::new()).1
+    }
+
+    /// Returns what the machine has at the source of a bind mount; none if that is unknown. May wait for a file server.
+    fn survey_path<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<PathReport>> {
+        Box::pin(async { None })
     }
 
     /// Maintains the machine for as long as the daemon runs. Never returns.

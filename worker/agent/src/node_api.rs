@@ -10,6 +10,7 @@ mod images;
 mod log;
 mod machine;
 mod networks;
+mod paths;
 mod port;
 pub(crate) mod released_managers;
 mod saved_volumes;
@@ -283,6 +284,13 @@ impl NodeApiService for NodeApi {
         r: Request<v1::ProbeAddressRequest>,
     ) -> Result<Response<v1::ProbeAddressResponse>, Status> {
         networks::probe(self.executor.networks(), &r.get_ref().address).await.map(Response::new)
+    }
+
+    async fn survey_paths(
+        &self,
+        r: Request<v1::SurveyPathsRequest>,
+    ) -> Result<Response<v1::SurveyPathsResponse>, Status> {
+        Ok(Response::new(paths::survey(&*self.executor, r.into_inner().paths).await))
     }
 
     async fn read_requests(

@@ -85,6 +85,7 @@ use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::listening::Listening;
 use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
+use swarm_types::volume::directory::PathReport;
 use swarm_worker_agent::executor::{
     CollectorState, ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, Inspected,
     LeaseService, LogLine, LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
@@ -291,6 +292,9 @@ impl Executor for RuntimeExecutor {
     }
     fn disk_pressure(&self) -> watch::Receiver<String> {
         self.pressure.report()
+    }
+    fn survey_path<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Option<PathReport>> {
+        Box::pin(self.paths.survey(path.as_ref()))
     }
     fn machine_state(&self) -> Result<MachineState, ExecError> {
         self.images.machine_state()

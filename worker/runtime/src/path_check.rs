@@ -1,14 +1,15 @@
-//! [`PathChecks`]: checks in a separate process whether a path exists. On a file server that does not answer, the check
+//! [`PathChecks`]: checks in a separate process what is at a path. On a file server that does not answer, the check
 //! would block a thread of the daemon, and delay the daemon's end.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_worker_shim::{LOOK, STALE};
+use swarm_types::volume::directory::PathReport;
+use swarm_worker_shim::{LOOK, STALE, survey};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
@@ -26,13 +27,20 @@ pub(crate) enum PathState {
     Hung,
 }
 
+/// Arguments of a check.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Question {
+    argument: &'static str,
+    path: PathBuf,
+}
+
 /// Process that checks a path, if one is running.
 type Check = Arc<Mutex<Option<Child>>>;
 
 /// Checks of paths: for each path, only one process at a time, for any number of tasks.
 pub(crate) struct PathChecks {
     program: PathBuf,
-    checks: std::sync::Mutex<BTreeMap<PathBuf, Check>>,
+    checks: std::sync::Mutex<BTreeMap<Question, Check>>,
 }
 
 impl PathChecks {
@@ -42,40 +50,51 @@ impl PathChecks {
     }
 
     pub(crate) async fn state(&self, path: &Path) -> io::Result<PathState> {
-        let check = self.check(path);
-        let checked = tokio::time::timeout(PATIENCE, async {
-            let mut check = check.lock().await;
-            // A process may still wait, although its caller has given up: it is used instead of a second one.
-            let child = match &mut *check {
-                Some(child) => child,
-                none => none.insert(self.start(path)?),
-            };
-            let answer = child.wait().await?;
-            *check = None;
-            match answer.code() {
-                Some(0) => Ok(PathState::Present),
-                Some(1) => Ok(PathState::Missing),
-                Some(code) if code == i32::from(STALE) => Ok(PathState::Stale),
-                _ => Err(io::Error::other(format!("the check of {} ended with {answer}", path.display()))),
-            }
-        });
-        checked.await.unwrap_or(Ok(PathState::Hung))
+        let question = Question { argument: LOOK, path: path.to_owned() };
+        let Ok(output) = tokio::time::timeout(PATIENCE, self.run(question)).await else {
+            return Ok(PathState::Hung);
+        };
+        let answer = output?.status;
+        match answer.code() {
+            Some(0) => Ok(PathState::Present),
+            Some(1) => Ok(PathState::Missing),
+            Some(code) if code == i32::from(STALE) => Ok(PathState::Stale),
+            _ => Err(io::Error::other(format!("the check of {} ended with {answer}", path.display()))),
+        }
     }
 
-    fn start(&self, path: &Path) -> io::Result<Child> {
+    /// Returns what is at a path; none if that cannot be read. The caller limits the time.
+    pub(crate) async fn survey(&self, path: &Path) -> Option<PathReport> {
+        let question = Question { argument: survey::ARGUMENT, path: path.to_owned() };
+        survey::parse(&self.run(question).await.ok()?.stdout)
+    }
+
+    async fn run(&self, question: Question) -> io::Result<Output> {
+        let check = self.check(&question);
+        let mut check = check.lock().await;
+        // A process may still wait, although its caller has given up: it is used instead of a second one.
+        let child = match &mut *check {
+            Some(child) => child,
+            none => none.insert(self.start(&question)?),
+        };
+        child.wait().await?;
+        check.take().expect("it was just awaited").wait_with_output().await
+    }
+
+    fn start(&self, Question { argument, path }: &Question) -> io::Result<Child> {
         let mut command = Command::new(&self.program);
-        command.arg(LOOK).arg(path).env_clear().current_dir("/");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+        command.arg(argument).arg(path).env_clear().current_dir("/");
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
     }
 
-    fn check(&self, path: &Path) -> Check {
+    fn check(&self, question: &Question) -> Check {
         let mut checks = self.checks.lock().expect("no code panics while it holds the checks");
         let ended = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
         checks.retain(|_, check| {
             Arc::strong_count(check) > 1
                 || check.try_lock().is_ok_and(|mut check| check.as_mut().is_some_and(|child| !ended(child)))
         });
-        Arc::clone(checks.entry(path.to_owned()).or_default())
+        Arc::clone(checks.entry(question.clone()).or_default())
     }
 }
 

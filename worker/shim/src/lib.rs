@@ -49,6 +49,7 @@ pub mod remount;
 pub mod sealed;
 pub mod seccomp;
 pub mod supervise;
+pub mod survey;
 pub mod thaw;
 pub mod tunnel;
 pub mod user_namespace;

@@ -9,7 +9,7 @@ mod self_test_probe;
 use std::process::ExitCode;
 
 use nix::errno::Errno;
-use swarm_worker_shim::{LOOK, STALE, enter, keep, mount, remount, supervise, thaw, tunnel};
+use swarm_worker_shim::{LOOK, STALE, enter, keep, mount, remount, supervise, survey, thaw, tunnel};
 
 fn main() -> ExitCode {
     if let Err(e) = swarm_sys::lookup::use_own_modules() {
@@ -30,6 +30,9 @@ fn main() -> ExitCode {
     }
     if argument == LOOK {
         return look(std::env::args_os().nth(2).unwrap_or_default().as_ref());
+    }
+    if argument == survey::ARGUMENT {
+        return survey::main(std::env::args_os().nth(2).unwrap_or_default().as_ref());
     }
     if argument == mount::ARGUMENT {
         return mount::main();

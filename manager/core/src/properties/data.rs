@@ -2,23 +2,26 @@
 
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::task::volume::{Owner, volumes};
+use swarm_types::volume::directory::PathReport;
 
 use super::*;
+use crate::volume::directory::tests::{answer, bind};
 
 const FOLLOWS: [Follow; 3] = [Follow::Unset, Follow::Prefer, Follow::Require];
 
-/// Returns a service with volume `v0` or `v1`, or a volume for each slot.
+/// Returns a service with volume `v0` or `v1`, or a volume for each slot. From shape 36 on it has a directory instead.
 fn with_volume(n: u8, replicas: u8, image: u8, shape: u8) -> ServiceSpec {
     let source = ["v0", "v1", "own-{{.Task.Slot}}"][usize::from(shape % 3)];
     let follow = FOLLOWS[usize::from(shape / 3 % 3)];
     let kind = MountKind::Volume(VolumeMount { follow, ..VolumeMount::default() });
     let mount = Mount { kind, source: source.into(), target: "/data".into(), read_only: false };
+    let mount = if shape < 36 { mount } else { bind(&format!("/{source}"), follow == Follow::Prefer) };
     let builder = service(&format!("s{n}")).image(&format!("i{image}")).replicas(replicas.into());
     let builder = builder.reserve(u64::from(shape / 9 % 2) * 3, 1024);
     builder
         .with(|spec, task| {
             task.container.mounts = vec![mount];
-            if shape / 18 == 1 {
+            if shape / 18 % 2 == 1 {
                 spec.update.order = UpdateOrder::StartFirst;
             }
         })
@@ -27,7 +30,7 @@ fn with_volume(n: u8, replicas: u8, image: u8, shape: u8) -> ServiceSpec {
 
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        3 => (0u8..3, 0u8..4, 0u8..3, 0u8..36)
+        3 => (0u8..3, 0u8..4, 0u8..3, 0u8..72)
             .prop_map(|(name, replicas, image, shape)| Op::Service { name, replicas, image, shape, reach: 0 }),
         2 => (0u8..3, 0u8..3).prop_map(|(n, state)| Op::NodeState(n, state)),
         2 => (0u8..3, 0u8..3).prop_map(|(n, to)| Op::Availability(n, to)),
@@ -66,11 +69,19 @@ fn check_copies(before: &View, after: &View) {
 
 fn play(ops: &[Op]) {
     let mut world = world(&["n0", "n1", "n2"]);
+    assert!(world.view().cluster().is_some(), "it has the record of the directories");
     for op in ops {
         let before = world.view();
         match *op {
             Op::Service { name, replicas, image, shape, .. } => {
                 world.service(with_volume(name, replicas, image, shape));
+            }
+            Op::Agents => {
+                world.agents();
+                answer(&mut world, |node, path| PathReport {
+                    has_files: path == "/v1" && node != "n0",
+                    ..PathReport::default()
+                });
             }
             _ => perform(&mut world, op),
         }
@@ -91,7 +102,7 @@ fn a_replacement_keeps_its_reason_while_the_returned_node_has_not_reported() {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 128,
+        cases: 256,
         max_shrink_iters: SHRINKS,
         max_shrink_time: SHRINK_MS,
         failure_persistence: None,

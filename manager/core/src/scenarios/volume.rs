@@ -1,6 +1,6 @@
 //! Volumes: tasks that follow their data.
 
-use swarm_types::container::{Follow, Mount, MountKind, Propagation, VolumeMount};
+use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::volume::Volume;
 
 use super::*;
@@ -21,42 +21,6 @@ fn cluster(nodes: &[&str]) -> Testbed {
     volume.spec.annotations.name = "data".into();
     world.change(|d| assert!(d.put_volume(volume)));
     world
-}
-
-/// The node created the directory of the bind mount, so it has the data.
-#[test]
-fn an_update_returns_to_the_node_that_created_the_folder() {
-    let mut world = Testbed::new(&["w1", "w2"]);
-    let db = |image: &str| {
-        service("db").image(image).with(|_, task| {
-            let kind = MountKind::Bind {
-                propagation: Propagation::default(),
-                recursive: true,
-                writable_below: false,
-                make_source: true,
-            };
-            task.container.mounts =
-                vec![Mount { kind, source: "/srv".into(), target: "/data".into(), read_only: false }];
-        })
-    };
-    let id = world.service(db("db:1").build());
-    world.settle(SECOND);
-    assert_eq!(world.spread(&id), "w1:1 w2:0");
-    world.service(service("busy").replicas(3).constraint("node.hostname==w1").build());
-    world.settle(SECOND);
-    world.service(db("db:2").build());
-    world.settle(60 * SECOND);
-    assert_eq!(world.spread(&id), "w1:1 w2:0");
-    // Another node must not create an empty one.
-    let creates = |world: &Testbed| {
-        let view = world.view();
-        let task = view.tasks_of_service(&id).find(|task| task.is_wanted()).unwrap().clone();
-        (task.node, matches!(task.spec.container.mounts[0].kind, MountKind::Bind { make_source: true, .. }))
-    };
-    assert_eq!(creates(&world), ("w1".into(), true));
-    world.edit_node("w1", |n| n.spec.availability = Availability::Drain);
-    world.settle(60 * SECOND);
-    assert_eq!(creates(&world), ("w2".into(), false));
 }
 
 /// Both services wait when the first suitable nodes appear.

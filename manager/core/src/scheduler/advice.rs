@@ -27,7 +27,10 @@ const MINUTE: Duration = Duration::from_secs(60);
 pub(super) fn of(view: &View, needs: &Needs) -> Option<String> {
     let volumes = || needs.followed().filter_map(|name| view.volume_by_name(name));
     // The task cannot start anywhere while one of its volumes is being worked on.
-    volumes().filter(|volume| volume.moving.is_some()).chain(volumes()).find_map(|volume| about(view, volume))
+    let mut volumes = volumes().filter(|volume| volume.moving.is_some()).chain(volumes());
+    let of_volume = volumes.find_map(|volume| about(view, volume));
+    let all: Vec<String> = of_volume.into_iter().chain(needs.directories.advice(view)).collect();
+    (!all.is_empty()).then(|| all.join("; "))
 }
 
 /// Returns the location of a volume's data, and the commands that let tasks start; none if they can start anywhere.
@@ -143,7 +146,7 @@ fn span(time: Duration) -> String {
 }
 
 /// Returns the reason why no task starts on the node, such as ` (drained)`; empty if tasks can start there.
-pub(super) fn state(view: &View, id: &NodeId) -> &'static str {
+pub(crate) fn state(view: &View, id: &NodeId) -> &'static str {
     let Some(node) = view.node(id) else { return " (removed from the cluster)" };
     match (node.status.state, node.spec.availability) {
         _ if has_left(node) => " (left the cluster)",

@@ -19,8 +19,8 @@ use super::node_info::{NodeInfo, NodeTable};
 use super::score::Score;
 use super::spread::Branches;
 
-/// Rank of a node with placement preferences: its recent failures and disk pressure, the tasks in its branches, its score.
-type Rank = ((u32, bool), Vec<u32>, Score);
+/// Rank of a node with placement preferences: its recent failures, directories and disk pressure, the tasks in its branches, its score.
+type Rank = ((u32, u32, bool), Vec<u32>, Score);
 
 /// Returns indexes into [`NodeTable::infos`] for up to `count` tasks of a group, each the best node at its turn, with
 /// the reason; fewer if no node fits any more. `needs` are the requirements of their networks and volumes.
@@ -72,7 +72,11 @@ fn choose_spread(
         let score = |index: &usize| {
             let info = &table.infos()[*index];
             let score = Score::of(info, *index, group, needs, now);
-            ((score.recent_failures, score.is_disk_full), branches.crowd(info.node()), score)
+            (
+                (score.recent_failures, score.directory_distance, score.is_disk_full),
+                branches.crowd(info.node()),
+                score,
+            )
         };
         let Some((index, choice)) = best_of(fit.iter().map(score), fit.len()) else { break };
         chosen.push((index, choice));

@@ -73,6 +73,8 @@ pub enum FilterReason {
     Volume(String),
     /// The data of this volume is being moved from one node to another.
     VolumeMoves(String),
+    /// The files that the slot has written at this path are on another node.
+    Directory(String),
     /// Too few generic resources of this kind are free.
     Generic(String),
 }
@@ -96,10 +98,11 @@ pub enum Kind {
     HostAccess,
     Volume,
     VolumeMoves,
+    Directory,
     Generic,
 }
 
-const KINDS: [Kind; 17] = [
+const KINDS: [Kind; 18] = [
     Kind::NotReady,
     Kind::Paused,
     Kind::Drained,
@@ -116,6 +119,7 @@ const KINDS: [Kind; 17] = [
     Kind::HostAccess,
     Kind::Volume,
     Kind::VolumeMoves,
+    Kind::Directory,
     Kind::Generic,
 ];
 
@@ -241,6 +245,7 @@ impl FilterReason {
             FilterReason::HostAccess => Kind::HostAccess,
             FilterReason::Volume(_) => Kind::Volume,
             FilterReason::VolumeMoves(_) => Kind::VolumeMoves,
+            FilterReason::Directory(_) => Kind::Directory,
             FilterReason::Generic(_) => Kind::Generic,
         }
     }
@@ -280,6 +285,7 @@ impl fmt::Display for FilterReason {
                 write!(f, "does not have the newest data of volume {name}")
             }
             FilterReason::VolumeMoves(name) => write!(f, "volume {name} is being moved, saved or restored"),
+            FilterReason::Directory(path) => write!(f, "does not have the data of directory {path}"),
             FilterReason::Generic(kind) => write!(f, "insufficient {kind}"),
             FilterReason::Encryption => f.write_str("cannot encrypt: a network of the task is encrypted"),
             FilterReason::NetworkConfig(name) => {
@@ -374,6 +380,7 @@ fn sentence(kind: Kind, n: u32) -> String {
         Kind::HostAccess => format!("host access not allowed {on} (swarmd --allow-host-access)"),
         Kind::Volume => format!("data of a volume missing {on}"),
         Kind::VolumeMoves => "a volume is being moved, saved or restored".to_owned(),
+        Kind::Directory => format!("data of a directory missing {on}"),
         Kind::Generic => format!("generic resources not free {on} (swarmd --generic-resource)"),
     }
 }

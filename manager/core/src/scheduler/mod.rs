@@ -33,6 +33,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::differ_by_slot;
 use swarm_types::task::{Task, TaskSpec};
+use swarm_types::volume::directory::is_tracked;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
@@ -43,6 +44,7 @@ use crate::service::release;
 use crate::store::{Event, Object, View};
 use crate::task::enforcer::handover::{self, may_be_needless};
 use crate::volume::control::note_nodes;
+use crate::volume::directory::survey;
 use filter::{Kind, Summary, check};
 use needs::Needs;
 use node_info::NodeTable;
@@ -63,6 +65,8 @@ pub struct GroupKey {
     pub spec_version: u64,
     /// The slot, if each slot has volumes of its own; otherwise 0.
     pub slot: u64,
+    /// The slot of a waiting task with bind mounts, which has a home of its own; otherwise 0.
+    pub home_slot: u64,
     /// The task whose place on its node a waiting task may take; mostly none.
     pub predecessor: TaskId,
 }
@@ -75,6 +79,7 @@ impl GroupKey {
             service: task.service,
             spec_version: task.spec_version,
             slot,
+            home_slot: 0,
             predecessor: TaskId::default(),
         }
     }
@@ -83,7 +88,8 @@ impl GroupKey {
     /// only it may use the place of that task.
     pub fn waiting(task: &Task) -> GroupKey {
         let predecessor = if task.start_after.is_zero() { TaskId::default() } else { task.relieves };
-        GroupKey { predecessor, ..GroupKey::of(task) }
+        let home_slot = if is_tracked(task) { task.slot } else { 0 };
+        GroupKey { predecessor, home_slot, ..GroupKey::of(task) }
     }
 }
 
@@ -128,7 +134,7 @@ pub struct Scheduler {
     waiting: BTreeMap<GroupKey, Group>,
     /// Groups to place: a task was added, or a node now fits.
     retry: BTreeSet<GroupKey>,
-    /// Groups with tasks that [may be needless](may_be_needless) or wait for a [`reboot`], and the end of that wait. Each pass
+    /// Groups with tasks that [may be needless](may_be_needless) or wait for a [`reboot`] or a [`survey`], and the end of that wait. Each pass
     /// checks them, because a report decides soon.
     undecided: BTreeMap<GroupKey, Wake>,
     /// Groups whose tasks may show an outdated wait reason.
@@ -212,7 +218,7 @@ impl ControlLoop for Scheduler {
             // Such a group was not placed, so its reason would be that of an earlier pass.
             let is_undecided = || {
                 let tasks = next_waiting(plan, group);
-                tasks.iter().any(|task| may_be_needless(plan, task))
+                awaited_report(plan, &tasks, ctx).is_some()
                     || tasks.first().is_some_and(|task| reboot::share(plan, task, ctx.now).is_some())
             };
             if group.unmet.is_empty() && (self.undecided.contains_key(&key) || is_undecided()) {
@@ -226,6 +232,14 @@ impl ControlLoop for Scheduler {
         }
         self.undecided.values().fold(Wake::Never, |first, wake| first.min(*wake))
     }
+}
+
+/// Returns the end of the wait if the placement of tasks depends on a report of a node that is still to come.
+fn awaited_report(view: &View, tasks: &[Arc<Task>], ctx: &Context<'_>) -> Option<Wake> {
+    if tasks.iter().any(|task| may_be_needless(view, task)) {
+        return Some(Wake::Never);
+    }
+    tasks.iter().find_map(|task| survey::awaited_until(view, task, ctx.now)).map(Wake::At)
 }
 
 /// Returns the tasks of a service whose successors are starting beside them.
@@ -248,7 +262,7 @@ impl Scheduler {
     /// Places tasks with volumes again: data may have moved, or a new volume may be created on another node.
     fn look_at_volumes_again(&mut self) {
         for (key, group) in &mut self.waiting {
-            if volume_event::has_volumes(&group.spec) {
+            if volume_event::has_data(&group.spec) {
                 group.needs = None;
                 self.retry.insert(*key);
             }
@@ -370,8 +384,8 @@ impl Scheduler {
             }
         }
         let mut tasks = next_waiting(plan, group);
-        if tasks.iter().any(|task| may_be_needless(plan, task)) {
-            self.undecided.insert(key, Wake::Never);
+        if let Some(wake) = awaited_report(plan, &tasks, ctx) {
+            self.undecided.insert(key, wake);
             return true;
         }
         if let Some((share, until)) = tasks.first().and_then(|task| reboot::share(plan, task, ctx.now)) {
@@ -396,7 +410,7 @@ impl Scheduler {
             let mut task = assign(plan, &task, node, ctx);
             task.origin.choice = choice;
             task.notice = needs.notice(plan, &node);
-            needs.keep_folders(&mut task);
+            needs.directories.forbid_creation(&mut task);
             for volume in needs.volumes_new_on(node) {
                 let (_, nodes) =
                     data.entry(volume.name.as_str()).or_insert_with(|| (&volume.mount, BTreeSet::new()));
@@ -522,6 +536,7 @@ fn assign(view: &View, task: &Task, node: NodeId, ctx: &Context<'_>) -> Task {
     let predecessor = GroupKey::waiting(task).predecessor;
     let mut task = task.clone();
     task.node = node;
+    task.assigned_at = ctx.now;
     task.named_resources = named_resource::choose(view, &task, predecessor);
     if task.spec.container.log.name.is_empty() {
         task.default_log = view.cluster().and_then(|cluster| cluster.spec.log_driver.clone()).map(Arc::new);

@@ -5,10 +5,9 @@
 //! Never:   checks free resources: those change with every task.
 //! Start:   [`Needs::of`], [`Needs::missing`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use swarm_types::container::{Mount, MountKind, VolumeMount};
+use swarm_types::container::VolumeMount;
 use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
@@ -25,6 +24,7 @@ use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
 use crate::service::rebalance::is_move;
 use crate::store::View;
+use crate::volume::directory::needs::Directories;
 use crate::volume::standby::{failover, switchover};
 
 /// Requirements of a task for its node.
@@ -40,8 +40,8 @@ pub struct Needs {
     host_access: bool,
     /// Volumes whose data is stored on nodes.
     volumes: Vec<VolumeNeed>,
-    /// Node on which each slot ran last, if its tasks have bind mounts whose missing directories nodes create.
-    folders: BTreeMap<u64, NodeId>,
+    /// Sources of bind mounts.
+    pub(crate) directories: Directories,
     /// Services that will have to run on the same node as the task; none if it determines no other placement.
     company: Option<Company>,
     /// Time up to which failures do not count against a node.
@@ -81,7 +81,7 @@ pub static NONE: Needs = Needs {
     level: 0,
     host_access: false,
     volumes: Vec::new(),
-    folders: BTreeMap::new(),
+    directories: Directories::NONE,
     company: None,
     forgiven_until: Timestamp::ZERO,
 };
@@ -96,7 +96,7 @@ impl Needs {
                 *is_free = !nodes.iter().any(|node| cache::takes(view, node, task, &volume.name, &needs));
             }
         }
-        let needs = Needs { folders: folders(view, task), volumes: own_volumes, ..needs };
+        let needs = Needs { directories: Directories::of(view, task), volumes: own_volumes, ..needs };
         if is_move(task) { needs.for_move(view) } else { needs }
     }
 
@@ -152,7 +152,8 @@ impl Needs {
         if self.host_access && !description.allows_host_access {
             return Some(FilterReason::HostAccess);
         }
-        self.volumes.iter().find_map(|volume| volume.missing(&node.id))
+        let of_volumes = self.volumes.iter().find_map(|volume| volume.missing(&node.id));
+        of_volumes.or_else(|| Some(FilterReason::Directory(self.directories.missing(&node.id)?.to_owned())))
     }
 
     /// Returns the name of a volume that cannot switch over from the node.
@@ -200,27 +201,10 @@ impl Needs {
         self.company.as_ref().is_none_or(|company| company.may_be_on(info))
     }
 
-    /// True if some of the volumes have data, and the node has the newest data of all those; also if the node has the
-    /// directories of bind mounts that nodes created.
+    /// True if some of the volumes have data, and the node has the newest data of all those.
     pub(super) fn has_data_on(&self, node: &NodeId) -> bool {
-        if self.folders.values().any(|on| on == node) {
-            return true;
-        }
         let mut filled = self.volumes.iter().filter(|volume| volume.home != Home::Anywhere).peekable();
         filled.peek().is_some() && filled.all(|volume| volume.home.has(node))
-    }
-
-    /// Forbids the node of a task to create directories of bind mounts if the slot ran on another node, which has their
-    /// data: the task fails without them, and does not start with empty ones.
-    pub(super) fn keep_folders(&self, task: &mut Task) {
-        if self.folders.get(&task.slot).is_none_or(|node| *node == task.node) {
-            return;
-        }
-        for mount in &mut Arc::make_mut(&mut task.spec).container.mounts {
-            if let MountKind::Bind { make_source, .. } = &mut mount.kind {
-                *make_source = false;
-            }
-        }
     }
 
     /// Returns a notice for the user if a volume of a task on this node has its newest data elsewhere, with the copy that
@@ -284,25 +268,6 @@ impl VolumeNeed {
     fn is_undecided(&self) -> bool {
         self.tie == Tie::Firm && matches!(self.home, Home::Anywhere | Home::NotOn(_))
     }
-}
-
-/// Returns [`Needs::folders`].
-fn folders(view: &View, task: &Task) -> BTreeMap<u64, NodeId> {
-    if task.slot == 0 || !task.spec.container.mounts.iter().any(creates_folder) {
-        return BTreeMap::new();
-    }
-    let mut last: BTreeMap<u64, (Timestamp, NodeId)> = BTreeMap::new();
-    let ran = |task: &&Arc<Task>| !task.status.running_since.is_zero() && !task.is_only_history();
-    for task in crate::service::pre_deploy::with_step(view, task).filter(ran) {
-        let run = (task.status.running_since, task.node);
-        let known = last.entry(task.slot).or_insert(run);
-        *known = run.max(*known);
-    }
-    last.into_iter().map(|(slot, (_, node))| (slot, node)).collect()
-}
-
-fn creates_folder(mount: &Mount) -> bool {
-    matches!(mount.kind, MountKind::Bind { make_source: true, .. })
 }
 
 fn volume_needs(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool) -> Vec<VolumeNeed> {

@@ -93,7 +93,7 @@ impl NodeInfo {
             return 0;
         }
         // Failures are counted for the template, whichever task waits.
-        let template = GroupKey { predecessor: TaskId::default(), ..*group };
+        let template = GroupKey { predecessor: TaskId::default(), home_slot: 0, ..*group };
         let Some(failures) = self.failures.get(&template) else { return 0 };
         failures
             .values()

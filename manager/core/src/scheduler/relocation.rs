@@ -47,7 +47,7 @@ impl<'a> Relocation<'a> {
     pub(crate) fn new(view: &View, infos: &'a [NodeInfo], service: &'a Service, now: Timestamp) -> Self {
         let (spec, needs) = (&service.spec.task, Needs::of_service(view, service).for_move(view));
         let (spec_version, predecessor) = (service.spec_version, TaskId::default());
-        let key = GroupKey { service: service.id, spec_version, slot: 0, predecessor };
+        let key = GroupKey { service: service.id, spec_version, slot: 0, home_slot: 0, predecessor };
         let fits =
             infos.iter().enumerate().filter(|(_, info)| check(spec, &needs, &service.id, info).is_none());
         let scores = fits.map(|(index, info)| Score::of(info, index, &key, &needs, now));

@@ -18,6 +18,8 @@ use swarm_types::time::Timestamp;
 pub struct Score {
     /// Recent failures of this template on the node; 0 if they are too few to avoid the node.
     pub recent_failures: u32,
+    /// Lower for nodes that have more of the files of the task's bind mounts.
+    pub directory_distance: u32,
     /// True if the node is under disk pressure, and does not have the task's data.
     pub is_disk_full: bool,
     /// True if the node lacks the newest data of the task's volumes, or already has a task of the service.
@@ -40,6 +42,7 @@ impl Score {
         let has_pressure = info.node().is_some_and(|node| !node.description.disk_pressure.is_empty());
         Score {
             recent_failures: if failures >= defaults::MAX_FAILURES { failures } else { 0 },
+            directory_distance: needs.directories.distance(&info.id()),
             is_disk_full: has_pressure && !has_data,
             is_away_from_data: tasks_of_service > 0 || !has_data,
             tasks_of_service,
@@ -55,6 +58,7 @@ impl Score {
             Some(other) if self.recent_failures != other.recent_failures => {
                 (Criterion::Failures, self.recent_failures, other.recent_failures)
             }
+            Some(other) if self.directory_distance != other.directory_distance => (Criterion::Data, 0, 0),
             Some(other) if self.is_disk_full != other.is_disk_full => (Criterion::Disk, 0, 0),
             Some(other) if self.is_away_from_data != other.is_away_from_data => (Criterion::Data, 0, 0),
             Some(other) if self.tasks_of_service != other.tasks_of_service => {

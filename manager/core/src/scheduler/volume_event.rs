@@ -7,11 +7,28 @@
 
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::task::TaskSpec;
+use swarm_types::volume::directory::may_hold_data;
 
 use crate::store::{Event, Object};
 
 pub(super) fn concerns_volumes(event: &Event) -> bool {
-    changes_use_of_volumes(event) || changes_mounts(event) || changes_reachability(event)
+    changes_use_of_volumes(event)
+        || changes_mounts(event)
+        || changes_reachability(event)
+        || changes_directories(event)
+}
+
+/// True if the nodes with the files of a bind mount may be others now.
+fn changes_directories(event: &Event) -> bool {
+    match (event.before(), event.now()) {
+        (Some(Object::Cluster(old)), Some(Object::Cluster(new))) => old.directories != new.directories,
+        (Some(Object::Node(old)), Some(Object::Node(new))) => {
+            old.directories != new.directories
+                || old.description.container_level != new.description.container_level
+        }
+        (Some(Object::Service(old)), Some(Object::Service(new))) => old.spec.mode != new.spec.mode,
+        _ => matches!(event.latest(), Object::Node(_)),
+    }
 }
 
 /// True if a task has started or ceased to use volumes on a node: a new volume may get another location now.
@@ -40,6 +57,10 @@ fn changes_reachability(event: &Event) -> bool {
     matches!(event, Event::Updated { old: Object::Node(old), new: Object::Node(new) } if old.status != new.status)
 }
 
-pub(super) fn has_volumes(spec: &TaskSpec) -> bool {
+pub(super) fn has_data(spec: &TaskSpec) -> bool {
+    has_volumes(spec) || spec.container.mounts.iter().any(may_hold_data)
+}
+
+fn has_volumes(spec: &TaskSpec) -> bool {
     spec.container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)))
 }

@@ -165,6 +165,7 @@ fn answer(
     task: &Task,
     replaced: bool,
 ) {
+    let rejections = if task.lacks_folder() { task.attempt.rejections.saturating_add(1) } else { 0 };
     match decide(task) {
         // Another task of the slot takes its place already, for example that of an update.
         _ if replaced => set_desired(plan, task, TaskState::Shutdown, Reason::SpecChanged),
@@ -180,13 +181,21 @@ fn answer(
             set_desired(plan, task, TaskState::Shutdown, Reason::TaskEnded);
         }
         Decision::At(..) if may_fit_elsewhere(plan, slot, task) => {
-            replace(plan, ctx, service, task, Start::Now, task.attempt, Reason::TaskEnded);
+            replace(
+                plan,
+                ctx,
+                service,
+                task,
+                Start::Now,
+                Attempt { rejections, ..task.attempt },
+                Reason::TaskEnded,
+            );
         }
         Decision::At(at, attempt) => {
             let attempt = if is_dirty(plan, task, service) { Attempt::default() } else { attempt };
             let (at, attempt) = backoff::extend(plan, task, at, attempt);
             let start = if at <= ctx.now { Start::Now } else { Start::After(at) };
-            replace(plan, ctx, service, task, start, attempt, Reason::TaskEnded);
+            replace(plan, ctx, service, task, start, Attempt { rejections, ..attempt }, Reason::TaskEnded);
         }
     }
 }
@@ -199,7 +208,11 @@ pub(crate) fn may_fit_elsewhere(view: &View, slot: &Slot, task: &Task) -> bool {
     }
     let tried: BTreeSet<NodeId> = slot.tasks.iter().filter(|t| t.lacks_folder()).map(|t| t.node).collect();
     let fits = |node: &&Arc<Node>| node.takes_tasks() && filter::fits_forever(&task.spec, node);
-    tried.len() < MOST_TRIED && view.nodes().filter(fits).any(|node| !tried.contains(&node.id))
+    // The history may be shorter than the list of nodes, and the scheduler may have reasons to leave one out.
+    let tries = task.attempt.rejections as usize + 1;
+    tried.len() < MOST_TRIED
+        && tries < view.nodes().filter(fits).take(MOST_TRIED).count()
+        && view.nodes().filter(fits).any(|node| !tried.contains(&node.id))
 }
 
 /// Starts a waiting task if its delay is over and the earlier tasks of its slot have stopped; otherwise returns the

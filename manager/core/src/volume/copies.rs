@@ -1,6 +1,6 @@
 //! Copies: records which node has the newest data of each volume.
 //!
-//! Reads:   tasks of replicated services that ran with volumes.
+//! Reads:   tasks of replicated services and jobs that started with writable volumes.
 //! Writes:  Volume.copies; Task.desired_state SHUTDOWN of tasks whose volume is being moved, and replacements in their
 //!          slots.
 //! Never:   decides where a task starts; touches data.
@@ -105,14 +105,24 @@ fn look_at(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>) {
             leave(plan, ctx, task, Unfit::VolumeMoves);
             return;
         }
-        if task.slot != 0 && !wanted.read_only && !task.status.running_since.is_zero() {
-            note(plan, task, &wanted.name, &wanted.mount, known);
+        if task.slot != 0
+            && !wanted.read_only
+            && let Some(started_at) = task.started_at()
+        {
+            note(plan, task, started_at, &wanted.name, &wanted.mount, known);
         }
     }
 }
 
 /// Records that a task ran with a volume.
-fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Option<Arc<Volume>>) {
+fn note(
+    plan: &mut Plan,
+    task: &Task,
+    started_at: Timestamp,
+    name: &str,
+    mount: &VolumeMount,
+    known: Option<Arc<Volume>>,
+) {
     let is_known = known.is_some();
     let volume = match known {
         Some(volume) => Arc::unwrap_or_clone(volume),
@@ -125,16 +135,15 @@ fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Op
         return;
     }
     // A task that ended before this volume was created used an earlier volume of the same name.
-    let had_another = is_known && volume.meta.created_at > task.status.running_since && !task.is_live();
+    let had_another = is_known && volume.meta.created_at > started_at && !task.is_live();
     if volume.spec.is_shared()
         || had_another && volume.copies.get(&task.node).is_none_or(|c| c.task != task.id)
     {
         return;
     }
     let node = plan.node(&task.node);
-    let is_outdated = |(newest, copy): (NodeId, &VolumeCopy)| {
-        newest != task.node && copy.started_at >= task.status.running_since
-    };
+    let is_outdated =
+        |(newest, copy): (NodeId, &VolumeCopy)| newest != task.node && copy.started_at >= started_at;
     // The removal of a node records when the tasks that were still there used their data last.
     let is_closed = |copy: &VolumeCopy| copy.task == task.id && !copy.ended_at.is_zero();
     if node.is_none_or(|node| has_left(node))
@@ -143,7 +152,7 @@ fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Op
         // An older copy is lost with its node.
         return;
     }
-    if let Some(copy) = newer(volume.copies.get(&task.node), task, node.map(|node| &**node)) {
+    if let Some(copy) = newer(volume.copies.get(&task.node), task, started_at, node.map(|node| &**node)) {
         let mut volume = volume;
         volume.copies.insert(task.node, copy);
         volume.nodes.insert(task.node);
@@ -153,9 +162,14 @@ fn note(plan: &mut Plan, task: &Task, name: &str, mount: &VolumeMount, known: Op
 }
 
 /// Returns the new record of the copy on the task's node; none if `task` does not change it.
-fn newer(copy: Option<&VolumeCopy>, task: &Task, node: Option<&Node>) -> Option<VolumeCopy> {
-    let ended_at = if task.is_live() { Timestamp::ZERO } else { ended(copy, task, node) };
-    let now = VolumeCopy { task: task.id, started_at: task.status.running_since, ended_at };
+fn newer(
+    copy: Option<&VolumeCopy>,
+    task: &Task,
+    started_at: Timestamp,
+    node: Option<&Node>,
+) -> Option<VolumeCopy> {
+    let ended_at = if task.is_live() { Timestamp::ZERO } else { ended(copy, task, started_at, node) };
+    let now = VolumeCopy { task: task.id, started_at, ended_at };
     match copy {
         Some(copy) if *copy == now => None,
         Some(copy) if copy.task == task.id => Some(VolumeCopy { started_at: copy.started_at, ..now }),
@@ -165,7 +179,7 @@ fn newer(copy: Option<&VolumeCopy>, task: &Task, node: Option<&Node>) -> Option<
 }
 
 /// Returns the last time at which an ended task could write. A node that was lost has not reported the end.
-fn ended(copy: Option<&VolumeCopy>, task: &Task, node: Option<&Node>) -> Timestamp {
+fn ended(copy: Option<&VolumeCopy>, task: &Task, started_at: Timestamp, node: Option<&Node>) -> Timestamp {
     let status = &task.status;
     if status.state == TaskState::Orphaned {
         let known = copy.filter(|copy| copy.task == task.id && !copy.ended_at.is_zero());
@@ -173,11 +187,7 @@ fn ended(copy: Option<&VolumeCopy>, task: &Task, node: Option<&Node>) -> Timesta
         return known.map(|copy| copy.ended_at).or(lost).unwrap_or(status.applied_at);
     }
     // The clock of the node may be wrong.
-    if (status.running_since..=status.applied_at).contains(&status.at) {
-        status.at
-    } else {
-        status.applied_at
-    }
+    if (started_at..=status.applied_at).contains(&status.at) { status.at } else { status.applied_at }
 }
 
 #[cfg(test)]

@@ -114,7 +114,8 @@ pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> 
     let Some(known) = before.node(node) else { return Vec::new() };
     let is_standby = |group: &Group| group.node() == Some(*node);
     let standby_for: Vec<Group> = group::all(before).into_iter().filter(is_standby).collect();
-    if left.is_empty() && standby_for.is_empty() {
+    let has_directories = before.cluster().is_some_and(|cluster| !cluster.directories.is_empty());
+    if left.is_empty() && standby_for.is_empty() && !has_directories {
         return Vec::new();
     }
     let draft = after(before, known, change, now);
@@ -126,6 +127,7 @@ pub fn effects(before: &View, node: &NodeId, change: Change, now: Timestamp) -> 
             None => effects.extend(effect(&draft, &mut outlook, &volume.id, &services)),
         }
     }
+    effects.extend(super::directory::choice::effects(before, &draft, node));
     // A removed node has no name any more.
     let name = before.node_name(node);
     effects.into_iter().map(|effect| effect.replace(node.as_str(), &name)).collect()

@@ -32,6 +32,10 @@ fn entry(view: &View, volume: &Volume) -> v1::VolumeEntry {
         volume: Some(volume.into()),
         services: volume::control::services_with(view, &volume.spec.annotations.name),
         node_names: volume.nodes.iter().map(name).collect(),
+        backup_obstacle: volume::backup::obstacle::of(view, volume)
+            .map(|why| format!("volume {} {why}", volume.spec.annotations.name))
+            .unwrap_or_default(),
+        companions: None,
     }
 }
 
@@ -91,7 +95,9 @@ pub(super) fn list(view: &View) -> v1::ListVolumesResponse {
 
 pub(super) fn get(view: &View, request: &v1::GetVolumeRequest) -> Result<v1::GetVolumeResponse, Status> {
     let volume = control::resolve::volume(view, &request.reference).map_err(|e| denied(&e))?;
-    Ok(v1::GetVolumeResponse { entry: Some(entry(view, volume)) })
+    let names = volume::snapshot::companions(view, &volume.spec.annotations.name);
+    let companions = Some(v1::VolumeCompanions { names: names.into_iter().collect() });
+    Ok(v1::GetVolumeResponse { entry: Some(v1::VolumeEntry { companions, ..entry(view, volume) }) })
 }
 
 /// Removes the definition first, so that no task can get the volume any more, then the data on every node that has any.
@@ -209,6 +215,9 @@ pub(super) async fn use_copy(
     request: v1::UseVolumeRequest,
 ) -> Result<v1::UseVolumeResponse, Status> {
     shared.barrier().await?;
+    if request.reference.contains('/') {
+        return Box::pin(crate::volume::directory::choose(shared, &request)).await;
+    }
     let view = shared.state.view();
     let volume = control::resolve::volume(&view, &request.reference).map_err(|e| denied(&e))?.clone();
     let choice = match request.node.as_str() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_types::task::listening::{AwaitedPorts, DeclaredPorts, Listening, Route};
+use swarm_types::volume::directory;
 
 use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Receiver, Trouble};
 use swarm_types::container::health::{HealthSpec, HealthState, HealthStatus, HealthTest};
@@ -314,7 +315,8 @@ pub(super) fn full_task() -> Task {
     task.spec = Arc::new(full_spec());
     task.spec_version = 2;
     task.desired_state = TaskState::Remove;
-    task.attempt = Attempt { count: 3, window_start: Timestamp(9), failures: 2 };
+    task.attempt = Attempt { count: 3, window_start: Timestamp(9), failures: 2, rejections: 1 };
+    task.assigned_at = Timestamp(8);
     task.start_after = Timestamp(11);
     task.origin.cause = swarm_types::task::origin::Cause::NodeDrained;
     let criterion = swarm_types::task::origin::Criterion::Tasks;
@@ -493,6 +495,9 @@ pub(super) fn full_node() -> Node {
     node.description.disk_error = "I/O error".into();
     node.description.disk_pressure = "0 MB of 40 MB free".into();
     node.description.host_reserve.memory_bytes = 1 << 29;
+    let report = directory::PathReport { has_files: true, is_shared: true, identity: 7 };
+    node.directories =
+        [("/srv".into(), directory::DirectoryCopy { report, origin: directory::Origin::Copied })].into();
     node.outdated_tags = [("web:1".into(), "sha256:aa".into())].into();
     node.description.generic = [("gpu".into(), 4)].into();
     node.description.named_resources = [NamedResource { kind: "gpu".into(), name: "GPU-1".into() }].into();
@@ -556,6 +561,13 @@ pub(super) fn full_alerts() -> Alerts {
         troubles: [("ops".into(), Trouble { text: "gone".into(), since: Timestamp(7), refused: 8 })].into(),
         last_outage: Some(swarm_types::alert::Outage { began: Timestamp(9), ended: Timestamp(10) }),
     }
+}
+
+pub(super) fn full_directory() -> directory::Directory {
+    let replica = |slot| directory::Replica { service: "db".into(), slot };
+    let home = |node| directory::Home { node, node_name: "w1".into(), since: Timestamp(2), is_written: true };
+    let homes = [(replica(1), home(Some("n".into()))), (replica(2), home(None))].into();
+    directory::Directory { surveyed_at: Timestamp(3), homes }
 }
 
 pub(super) fn full_rebalancing() -> swarm_types::cluster::rebalancing::Rebalancing {

@@ -168,7 +168,11 @@ impl Sim {
             task.container.data =
                 vec![DataReference { name, target, mode: 0o444, ..DataReference::default() }];
         }
-        if self.dice.below(5) == 0 {
+        let storage = self.dice.below(5);
+        if storage == 1 {
+            task.container.mounts =
+                vec![Mount { source: "/srv".into(), target: "/data".into(), ..Mount::default() }];
+        } else if storage == 0 {
             let follow = if self.dice.below(4) == 0 { Follow::Prefer } else { Follow::Require };
             task.container.mounts = vec![volume("data", follow)];
         }

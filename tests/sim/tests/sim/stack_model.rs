@@ -2,10 +2,12 @@
 //!
 //! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs`,
 //! `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
-//! `serving.rs` follows the requests to a server without a health check.
+//! `serving.rs` follows the requests to a server without a health check, and `data.rs` the data on `disks.rs`.
 #![allow(clippy::unwrap_used)]
 
 mod client;
+mod data;
+mod disks;
 mod file;
 mod rules;
 mod serving;

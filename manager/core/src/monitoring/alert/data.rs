@@ -1,4 +1,4 @@
-//! Rule about services that wait for the data of a volume, whose node is away.
+//! Rule about services that wait for the data of a volume or directory, whose node is away.
 //!
 //! Reads:   services, tasks, volumes, nodes.
 //! Writes:  nothing.
@@ -14,6 +14,7 @@ use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
@@ -21,6 +22,7 @@ use swarm_types::volume::{Volume, VolumeCopy};
 
 use super::rule::Add;
 use crate::store::View;
+use crate::volume::directory::needs::Directories;
 use crate::volume::stack_data::failed;
 
 /// Time for which a service waits before that is an alert: a node may be starting again.
@@ -47,9 +49,15 @@ pub(in crate::monitoring) fn awaited(view: &View, task: &Task) -> Option<Arc<Vol
     })
 }
 
-/// True if a task waits for the data of a volume. A user has requested that, or it has an alert of its own.
+/// True if a task waits for its data. A user has requested that, or it has an alert of its own.
 pub(super) fn waits(view: &View, task: &Task) -> bool {
-    awaited(view, task).is_some()
+    awaited(view, task).is_some() || awaited_directory(view, task).is_some()
+}
+
+/// Returns the node for whose directory a task waits.
+fn awaited_directory(view: &View, task: &Task) -> Option<NodeId> {
+    let waits = task.is_wanted() && task.status.reason == TaskReason::WaitsForData;
+    waits.then(|| Directories::of(view, task))?.awaited_node(view)
 }
 
 /// Adds the condition about a service that waits for data on a node that is away.
@@ -62,6 +70,19 @@ pub(super) fn condition(view: &View, service: &Service, add: Add<'_>) {
     };
     if let Some((task, volume)) = waiting.find(|(_, volume)| is_away(volume)) {
         add(AlertKind::WaitsForData, PATIENCE, describe(view, &volume, task.meta.created_at));
+        return;
+    }
+    let is_away = |id: NodeId| view.node(&id).is_none_or(|node| node.status.state != NodeState::Ready);
+    let mut tasks = view.tasks_of_service(&service.id);
+    if let Some(task) = tasks.find(|task| awaited_directory(view, task).is_some_and(is_away))
+        && let Some(advice) = Directories::of(view, task).advice(view)
+    {
+        let since = minute(task.meta.created_at);
+        add(
+            AlertKind::WaitsForData,
+            PATIENCE,
+            format!("it has been waiting since {since}, because {advice}"),
+        );
     }
 }
 
@@ -148,5 +169,21 @@ mod tests {
             let text = describe(&View::default(), &volume, Timestamp(2));
             assert!(text.contains(&format!("Options: {first}")), "{text}");
         }
+    }
+
+    #[test]
+    fn a_service_that_waits_for_the_node_of_its_directory_is_an_alert() {
+        let mut world = crate::testbed::Testbed::new(&["a", "b"]);
+        world.change(|draft| assert!(draft.put_cluster(Default::default())));
+        let mount = crate::volume::directory::tests::bind("/srv", false);
+        let id = world.service(
+            swarm_types::testing::service("db").with(|_, task| task.container.mounts.push(mount)).build(),
+        );
+        world.settle(PATIENCE);
+        world.set_state("a", NodeState::Down);
+        world.settle(PATIENCE);
+        let (view, mut texts) = (world.view(), String::new());
+        condition(&view, view.service(&id).unwrap(), &mut |_, _, text| texts += &text);
+        assert!(texts.contains("directory /srv is on a (not ready): wait for a, or start empty"), "{texts}");
     }
 }

@@ -245,12 +245,11 @@ impl Trial<'_> {
                 Fix::Impossible
             }
             FilterReason::Volume(name) | FilterReason::VolumeMoves(name) => {
-                demand.needs.assume_data_on(name, node.id);
-                if self.may_move(name, &node.id) {
-                    Fix::Node(Step::Move(name.clone()))
-                } else {
-                    Fix::Impossible
-                }
+                self.fix_volume(name, &mut demand.needs, node.id)
+            }
+            FilterReason::Directory(path) => {
+                demand.needs.directories.waive(path);
+                Fix::Impossible
             }
             FilterReason::Encryption => {
                 node.description.network.encryption = "kernel".into();
@@ -287,6 +286,11 @@ impl Trial<'_> {
         }
         spec.placement.constraints.retain(|other| other != broken);
         Fix::Spec
+    }
+
+    fn fix_volume(&self, name: &str, needs: &mut Needs, node: NodeId) -> Fix {
+        needs.assume_data_on(name, node);
+        if self.may_move(name, &node) { Fix::Node(Step::Move(name.to_owned())) } else { Fix::Impossible }
     }
 
     /// True if the data of a volume can be moved now, and no other service and no running task depends on its place.

@@ -42,7 +42,8 @@ pub(super) fn groups<'a>(view: &'a View, service: &Service) -> Vec<Group<'a>> {
     for task in view.tasks_of_service(&service.id).filter(|task| waits(task)) {
         let key = GroupKey::waiting(task);
         let has_place = view.task(&key.predecessor).is_some_and(|old| old.is_wanted() && old.is_live());
-        let key = if has_place { key } else { GroupKey::of(task) };
+        let home_slot = if task.status.reason == TaskReason::WaitsForData { key.home_slot } else { 0 };
+        let key = if has_place { key } else { GroupKey { home_slot, ..GroupKey::of(task) } };
         groups.entry((key, task.node, task.status.state)).or_default().push(task);
     }
     groups.into_values().collect()

@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_types::container::{Mount, MountKind};
-use swarm_types::defaults::VIEWER_SOCKET;
 use swarm_types::node::NodeState;
 use swarm_types::service::release::{Trial, TrialPhase};
 use swarm_types::service::{Service, UpdateState};
@@ -20,6 +19,7 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
+use swarm_types::volume::directory::may_hold_data;
 
 use super::health::Monitor;
 use super::{Progress, policy};
@@ -83,10 +83,7 @@ fn write_to_one_place(old: &Task, new: &Task) -> bool {
 
 /// Returns the mounts of named volumes and directories to which a task may write.
 fn written(task: &Task) -> impl Iterator<Item = &Mount> {
-    let is_socket = |mount: &Mount| {
-        let is_bind = matches!(mount.kind, MountKind::Bind { .. });
-        is_bind && (mount.source.ends_with(".sock") || mount.source == VIEWER_SOCKET)
-    };
+    let is_socket = |mount: &Mount| matches!(mount.kind, MountKind::Bind { .. }) && !may_hold_data(mount);
     let mounts = task.spec.container.mounts.iter();
     mounts.filter(move |mount| !mount.read_only && !mount.source.is_empty() && !is_socket(mount))
 }

@@ -162,6 +162,7 @@ fn trim_node(node: &mut v1::Node) {
     node.standalone.clear();
     node.removed_volumes.clear();
     node.outdated_tags.clear();
+    node.directories.clear();
     node.description.iter_mut().for_each(|description| description.disk_pressure.clear());
     if let Some(network) = node.description.as_mut().and_then(|description| description.network.as_mut()) {
         network.standalone.clear();

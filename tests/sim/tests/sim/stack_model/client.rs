@@ -6,8 +6,8 @@ use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards, app
 use swarm_manager_core::control::{history, service};
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::monitoring::why::Query;
-use swarm_stack::StackService;
 use swarm_stack::plan::{Cluster, Return, Step, last_deploy, last_good, plan, way_back};
+use swarm_stack::{StackService, StackSpec};
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -67,7 +67,11 @@ impl World {
 
     /// `stack deploy --prune --detach`. True if it counts as a new deploy.
     pub(super) fn deploy(&mut self, file: &File) -> Result<bool, String> {
-        let plan = plan(&file.specs(), &self.cluster(), true).map_err(|missing| missing.join("\n"))?;
+        self.deploy_specs(&file.specs())
+    }
+
+    pub(super) fn deploy_specs(&mut self, specs: &StackSpec) -> Result<bool, String> {
+        let plan = plan(specs, &self.cluster(), true).map_err(|missing| missing.join("\n"))?;
         let defers = plan.defers_removals();
         let steps = plan.steps.into_iter().filter(|step| !(defers && step.is_removal()));
         let commands: Vec<Command> = steps.map(command).collect();
@@ -104,6 +108,10 @@ impl World {
 
     /// Returns the first rollback that `why` advises for a service.
     pub(super) fn remedy(&self) -> Option<String> {
+        self.remedy_with(" rollback ")
+    }
+
+    pub(super) fn remedy_with(&self, words: &str) -> Option<String> {
         let view = self.view();
         let query = Query { view: &view, now: self.now, reported: &|_| None, problems: &[] };
         let remedies =
@@ -111,6 +119,6 @@ impl World {
         remedies
             .flat_map(|remedy| remedy.steps)
             .map(|step| step.to_string())
-            .find(|step| step.contains(" rollback "))
+            .find(|step| step.contains(words))
     }
 }

@@ -14,6 +14,8 @@ pub(super) const SERVICES: [&str; 5] = ["db", "api", "migrate", "web", "job"];
 /// Images of servers without a health check that need 25 s to listen.
 pub(super) const SLOW: &str = "good-web:slow";
 pub(super) const WRONG_PORT: &str = "bad-web:port";
+/// Image of a program that ends before its node reports that it runs.
+pub(super) const BRIEF: &str = "good-init:brief";
 
 /// Each commit of the model takes a millisecond, which delays reports.
 const MARGIN: Duration = Duration::from_millis(200);
@@ -149,16 +151,24 @@ volumes: {{data: }}
     }
 
     pub(super) fn specs(&self) -> StackSpec {
-        let loaded =
-            swarm_stack::load(&Choice { files: vec!["stack.yaml".into()], ..Choice::default() }, self);
-        let specs = swarm_stack::specs(&loaded, STACK, self);
-        specs.stack.unwrap_or_else(|| panic!("{:?} {:?}", loaded.errors, specs.errors))
+        specs_of(self.text())
     }
 }
 
-impl Source for File {
+pub(super) fn specs_of(text: String) -> StackSpec {
+    let source = Checkout(text);
+    let loaded =
+        swarm_stack::load(&Choice { files: vec!["stack.yaml".into()], ..Choice::default() }, &source);
+    let specs = swarm_stack::specs(&loaded, STACK, &source);
+    specs.stack.unwrap_or_else(|| panic!("{:?} {:?}", loaded.errors, specs.errors))
+}
+
+/// A directory whose stack file has this text.
+struct Checkout(String);
+
+impl Source for Checkout {
     fn read(&self, path: &str, _most: usize) -> io::Result<Vec<u8>> {
-        self.is_file(path).then(|| self.text().into_bytes()).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.is_file(path).then(|| self.0.clone().into_bytes()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
     fn variable(&self, name: &str) -> Option<String> {
         (name == "KEY").then(|| "first".into())

@@ -14,6 +14,7 @@ use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::node::dispatcher::{Networks, with_times};
 use swarm_manager_core::plan::Plan;
 use swarm_manager_core::store::{Draft, Event, Store, Transaction, View};
+use swarm_manager_core::volume::directory::survey::Survey;
 use swarm_tests_sim::program::{Program, Report};
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
@@ -22,12 +23,14 @@ use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::version::Author;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
-use super::file::{STACK, Variant, is_good};
+use super::disks::Disks;
+use super::file::{BRIEF, STACK, Variant, is_good};
 
 pub(super) const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// Duration of a migration and of the job.
@@ -37,6 +40,7 @@ pub(super) struct World {
     pub(super) now: Timestamp,
     /// Node on which no task can start.
     pub(super) faulty: Option<NodeId>,
+    pub(super) disks: Disks,
     store: Store,
     ids: IdSource,
     loops: Vec<Box<dyn ControlLoop + Send>>,
@@ -82,6 +86,7 @@ impl World {
         let mut world = World {
             now: Timestamp(1_000_000),
             faulty: None,
+            disks: Disks::default(),
             store: Store::default(),
             ids: IdSource::new(Seed(1)),
             loops: Vec::new(),
@@ -170,7 +175,18 @@ impl World {
         state: TaskState,
         container: Option<ContainerStatus>,
     ) -> Vec<Event> {
-        let reported = TaskStatus { state, container, ..task.status.clone() };
+        let mut reported = TaskStatus { state, container, ..task.status.clone() };
+        if state == TaskState::Rejected {
+            reported.set_err(TaskReason::NoBindSource, "bind source path does not exist");
+        }
+        let has_started =
+            matches!(state, TaskState::Running | TaskState::Complete) || reported.container.is_some();
+        if has_started
+            && task.status.state < TaskState::Running
+            && let Err(found) = self.disks.start(task)
+        {
+            panic!("a task never starts on older or empty data: {found}\n{self}");
+        }
         let task = Task { status: with_times(&task.status, reported, self.now), ..task.clone() };
         if state.is_terminal() {
             self.containers.remove(&task.id);
@@ -201,6 +217,14 @@ impl World {
         }
         if !plan.is_empty() || wake == Wake::Now {
             return Some(self.commit(&plan.into_parts().0));
+        }
+        let survey = Survey::due(&view, self.now);
+        if !survey.questions.is_empty() {
+            let mut draft = Draft::new(view.clone(), self.now);
+            survey.record(&mut draft, &self.disks.answer(&survey));
+            if !draft.is_empty() {
+                return Some(self.commit(&draft.into_transaction()));
+            }
         }
         let reports = view.tasks().filter_map(|task| Some((self.next_report(&view, task)?, task)));
         let mut next = if let Wake::At(at) = wake { at.min(end) } else { end };
@@ -233,6 +257,10 @@ impl World {
         }
         let due = |at, state| Some(Due { at, state, is_of_program: false });
         match task.desired_state {
+            _ if task.is_wanted() && state == TaskState::Assigned && self.disks.lacks_source(task) => {
+                due(now, TaskState::Rejected)
+            }
+            TaskState::Running if program(task) == BRIEF => due(now, TaskState::Complete),
             TaskState::Running if state == TaskState::Running && runs_once(task) => {
                 let done_at = task.status.running_since.plus(WORK);
                 match is_good(program(task)) {

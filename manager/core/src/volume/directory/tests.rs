@@ -1,0 +1,265 @@
+//! Placement of tasks with bind mounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_types::cluster::Cluster;
+use swarm_types::container::{Mount, MountKind, Propagation};
+use swarm_types::id::ServiceId;
+use swarm_types::meta::STACK_LABEL;
+use swarm_types::node::{Availability, NodeState};
+use swarm_types::service::ServiceSpec;
+use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
+use swarm_types::testing::service;
+use swarm_types::volume::directory::{LEVEL, PathReport};
+
+use super::choice::choose;
+use super::survey::Survey;
+use crate::testbed::{Loops, Testbed};
+use crate::volume::left::{Change, effects};
+
+const SECOND: Duration = Duration::from_secs(1);
+const FILES: PathReport = PathReport { has_files: true, is_shared: false, identity: 0 };
+
+pub(crate) fn bind(source: &str, read_only: bool) -> Mount {
+    let kind = MountKind::Bind {
+        propagation: Propagation::default(),
+        recursive: true,
+        writable_below: false,
+        make_source: true,
+    };
+    Mount { kind, source: source.into(), target: "/data".into(), read_only }
+}
+
+/// Conducts the survey that is due. `report` gets a node and a path.
+pub(crate) fn answer(world: &mut Testbed, report: impl Fn(&str, &str) -> PathReport) {
+    let survey = Survey::due(&world.view(), world.now);
+    let answers = survey.questions.iter().map(|(node, paths)| {
+        (*node, paths.iter().map(|path| (path.clone(), report(node.as_str(), path))).collect())
+    });
+    world.change(|draft| survey.record(draft, &answers.collect()));
+}
+
+fn spec(name: &str, replicas: u64, read_only: bool) -> ServiceSpec {
+    let mounted = service(name).replicas(replicas).with(|spec, task| {
+        spec.annotations.labels.insert(STACK_LABEL.into(), "app".into());
+        task.container.mounts = vec![bind("/srv/", read_only)];
+    });
+    mounted.build()
+}
+
+/// Three nodes, on which running writers create files.
+struct World {
+    bed: Testbed,
+    disks: BTreeMap<String, PathReport>,
+}
+
+impl World {
+    fn new(nodes: &[&str], report: PathReport) -> World {
+        let mut bed = Testbed::new(&["a", "b", "c"]);
+        bed.change(|draft| assert!(draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() })));
+        World { bed, disks: nodes.iter().map(|node| ((*node).to_owned(), report)).collect() }
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..30 {
+            self.bed.settle(SECOND);
+            for task in self.bed.view().tasks().filter(|task| task.is_up()) {
+                let writes = task.spec.container.mounts.iter().any(|mount| !mount.read_only);
+                self.disks.entry(task.node.to_string()).or_default().has_files |= writes;
+            }
+            answer(&mut self.bed, |node, _| self.disks.get(node).copied().unwrap_or_default());
+        }
+    }
+
+    fn deploy(&mut self, spec: ServiceSpec) -> ServiceId {
+        let id = self.bed.service(spec);
+        self.settle();
+        id
+    }
+
+    /// Drains these nodes, and activates the others.
+    fn drain(&mut self, nodes: &str) {
+        for name in ["a", "b", "c"] {
+            let availability = if nodes.contains(name) { Availability::Drain } else { Availability::Active };
+            self.bed.edit_node(name, |node| node.spec.availability = availability);
+        }
+        self.settle();
+    }
+
+    fn wanted(&self, id: &ServiceId) -> Vec<Arc<Task>> {
+        self.bed
+            .view()
+            .tasks_of_service(id)
+            .filter(|task| task.is_wanted() && task.status.reason != TaskReason::NodeDown)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the node of each slot, or `-` if it waits.
+    fn nodes(&self, id: &ServiceId) -> String {
+        self.wanted(id).iter().map(|task| if task.is_up() { task.node.as_str() } else { "-" }).collect()
+    }
+
+    fn choose(&mut self, node: Option<&str>) -> Result<(), String> {
+        let mut result = Ok(());
+        self.bed.change(|draft| result = choose(draft, "/srv", node.map(Into::into)));
+        self.settle();
+        result.map_err(|denied| denied.to_string())
+    }
+}
+
+#[test]
+fn a_slot_returns_to_its_directory_or_waits() {
+    let mut world = World::new(&[], FILES);
+    let id = world.deploy(spec("db", 1, false));
+    world.deploy(service("busy").replicas(3).constraint("node.hostname==a").build());
+    let mut next = spec("db", 1, false);
+    Arc::make_mut(&mut next.task).force_update = 1;
+    world.deploy(next);
+    assert_eq!(world.nodes(&id), "a");
+    let warning = effects(&world.bed.view(), &"a".into(), Change::Drain, world.bed.now).concat();
+    assert!(
+        warning.starts_with("service db will wait, because the data of directory /srv is on a (drained)"),
+        "{warning}"
+    );
+    assert!(world.choose(None).unwrap_err().contains("in use by task db.1"));
+    world.drain("a");
+    assert_eq!(world.wanted(&id)[0].status.reason, TaskReason::WaitsForData);
+    world.drain("");
+    assert_eq!(world.nodes(&id), "a");
+    world.bed.change(|draft| assert!(draft.delete_node(&"a".into())));
+    world.settle();
+    assert!(world.wanted(&id)[0].status.err.contains("is on a (removed from the cluster)"));
+    world.choose(None).unwrap();
+    assert_eq!(world.nodes(&id), "b");
+}
+
+#[test]
+fn the_directory_that_a_slot_has_left_for_a_copy_needs_a_choice() {
+    let mut world = World::new(&["c"], FILES);
+    let id = world.deploy(spec("db", 1, false));
+    assert_eq!(world.nodes(&id), "c");
+    world.disks.insert("b".into(), FILES);
+    world.drain("c");
+    assert_eq!(world.nodes(&id), "b");
+    world.drain("");
+    world.bed.set_state("b", NodeState::Down);
+    world.settle();
+    assert!(world.wanted(&id)[0].status.err.contains("`swarmctl volume use --node c /srv`"));
+    assert!(world.choose(Some("a")).unwrap_err().contains("no files"));
+    world.choose(Some("c")).unwrap();
+    world.bed.set_state("b", NodeState::Ready);
+    world.settle();
+    assert_eq!(world.nodes(&id), "c");
+    world.drain("c");
+    assert_eq!(world.nodes(&id), "-", "the late report of b's task changes nothing");
+}
+
+#[test]
+fn provided_shared_and_read_only_paths_pin_nothing() {
+    let empty = PathReport::default();
+    for (report, read_only) in [
+        (FILES, false),
+        (PathReport { is_shared: true, ..empty }, false),
+        (PathReport { identity: 7, ..empty }, false),
+        (FILES, true),
+    ] {
+        let mut world = World::new(&["a", "c"], report);
+        let id = world.deploy(spec("web", 1, read_only));
+        for (drained, expected) in [("a", "c"), ("c", "a"), ("a", "c")] {
+            world.drain(drained);
+            assert_eq!(world.nodes(&id), expected, "{report:?}");
+        }
+    }
+}
+
+#[test]
+fn a_reader_gets_a_new_directory_only_if_no_node_has_files() {
+    for (nodes, is_created) in [(&[][..], true), (&["a"], false)] {
+        let mut world = World::new(nodes, FILES);
+        let id = world.deploy(spec("web", 1, true));
+        world.drain("a");
+        assert_eq!(world.nodes(&id), "b");
+        assert_eq!(world.wanted(&id)[0].spec.container.mounts == [bind("/srv/", true)], is_created);
+    }
+}
+
+#[test]
+fn services_of_a_stack_meet_at_a_new_directory_but_not_at_a_common_one() {
+    for (nodes, expected) in [(&[][..], 1), (&["a", "b", "c"], 3)] {
+        let mut world = World::new(nodes, FILES);
+        let ids = ["app", "cron", "web"].map(|name| world.bed.service(spec(name, 1, name == "web")));
+        world.settle();
+        assert_eq!(ids.iter().map(|id| world.nodes(id)).collect::<BTreeSet<_>>().len(), expected);
+    }
+}
+
+#[test]
+fn replicas_spread_and_share_directories_unless_each_needs_a_node() {
+    let mut world = World::new(&[], FILES);
+    let id = world.deploy(spec("web", 2, false));
+    for (drained, expected) in [("", "ab"), ("a", "bb"), ("b", "aa")] {
+        world.drain(drained);
+        assert_eq!(world.nodes(&id), expected);
+    }
+    let mut world = World::new(&[], FILES);
+    let mut separate = spec("broker", 2, false);
+    Arc::make_mut(&mut separate.task).placement.max_replicas_per_node = 1;
+    let id = world.deploy(separate);
+    for (drained, expected) in [("ab", "--"), ("a", "-b"), ("", "ab")] {
+        world.drain(drained);
+        assert_eq!(world.nodes(&id), expected);
+    }
+}
+
+#[test]
+fn the_only_replica_keeps_its_directory_in_another_slot() {
+    let mut world = World::new(&[], FILES);
+    let id = world.deploy(spec("db", 2, false));
+    world.bed.set_task(&world.wanted(&id)[0], TaskState::Failed);
+    world.deploy(spec("db", 1, false));
+    assert_eq!(world.wanted(&id)[0].slot, 2);
+    for replicas in [0, 1] {
+        world.deploy(spec("db", replicas, false));
+    }
+    assert_eq!((world.wanted(&id)[0].slot, world.nodes(&id).as_str()), (1, "b"));
+}
+
+/// Such a node rejects the tasks, whose history then no longer shows the one that ran.
+#[test]
+fn an_older_node_creates_no_directory_and_is_tried_at_the_restart_delay() {
+    for history in [0, 5] {
+        let mut world = World::new(&[], FILES);
+        for name in ["a", "b", "c"] {
+            world.bed.edit_node(name, |node| node.description.container_level = LEVEL - 1);
+        }
+        let id = world.deploy(spec("db", 1, false));
+        let bed = &mut world.bed;
+        // The leader of the upgrade finds no record.
+        let mut cluster = Cluster { id: "c".into(), ..Cluster::default() };
+        cluster.spec.task_history_limit = history;
+        bed.change(|draft| assert!(draft.put_cluster(cluster)));
+        bed.loops = Loops::restore(&bed.view());
+        bed.set_state("a", NodeState::Down);
+        let mut rejected = 0;
+        for _ in 0..300 {
+            bed.passes();
+            for task in
+                bed.view().tasks_of_service(&id).filter(|task| task.status.state == TaskState::Assigned)
+            {
+                assert_ne!(task.spec.container.mounts, [bind("/srv/", false)]);
+                let mut task = Task::clone(task);
+                (task.status.state, task.status.applied_at) = (TaskState::Rejected, bed.now);
+                task.status.set_err(TaskReason::NoBindSource, "missing");
+                bed.change(|draft| assert!(draft.put_task(task)));
+                rejected += 1;
+            }
+            bed.now = bed.now.plus(SECOND / 5);
+        }
+        assert!((3..=15).contains(&rejected), "{rejected} tasks in a minute");
+    }
+}

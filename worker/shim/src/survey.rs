@@ -1,0 +1,132 @@
+//! `swarmd-shim --survey PATH`: prints what the node has at the source of a bind mount. It is a process of its own, because a
+//! file server may never answer.
+
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::ExitCode;
+
+use nix::sys::statfs::statfs;
+use serde::{Deserialize, Serialize};
+use swarm_types::hash::fnv;
+use swarm_types::volume::directory::PathReport;
+
+/// First argument of this mode.
+pub const ARGUMENT: &str = "--survey";
+
+/// Types of statfs(2) whose files are on other machines.
+const NETWORK_TYPES: [u32; 12] = [
+    0x0000_6969, // NFS
+    0xff53_4d42, // CIFS
+    0xfe53_4d42, // SMB2
+    0x00c3_6400, // CephFS
+    0x0102_1997, // 9P
+    0x0116_1970, // GFS2
+    0x7461_636f, // OCFS2
+    0x0bd0_0bd0, // Lustre
+    0x4750_4653, // GPFS
+    0x1983_0326, // BeeGFS
+    0x5346_414f, // OpenAFS
+    0x786f_4256, // VirtualBox
+];
+/// GlusterFS, virtiofs and object stores have this type, but so do some local file systems.
+const FUSE: u32 = 0x6573_5546;
+/// A tree with more directories counts as content.
+const MAX_DIRECTORIES: usize = 1000;
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "PathReport")]
+struct Json {
+    has_files: bool,
+    is_shared: bool,
+    identity: u64,
+}
+
+/// Prints the report on a path.
+pub fn main(path: &Path) -> ExitCode {
+    let printed = Json::serialize(&report(path), &mut serde_json::Serializer::new(io::stdout()));
+    if printed.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Reads the output of [`main`].
+pub fn parse(output: &[u8]) -> Option<PathReport> {
+    Json::deserialize(&mut serde_json::Deserializer::from_slice(output)).ok()
+}
+
+fn report(path: &Path) -> PathReport {
+    let metadata = match fs::metadata(path) {
+        Ok(metadata) => Some(metadata),
+        Err(e) if e.kind() == ErrorKind::NotFound => None,
+        // No task could mount it, as on a stale mount.
+        Err(_) => return PathReport::default(),
+    };
+    let is_special = metadata.as_ref().is_some_and(|found| !found.is_dir() && !found.is_file());
+    let has_files = is_special
+        || metadata
+            .as_ref()
+            .is_some_and(|found| if found.is_dir() { has_files(path) } else { found.len() > 0 });
+    // A missing directory will be on the file system of its parent.
+    let file_system = path.ancestors().find_map(|ancestor| statfs(ancestor).ok());
+    let kind = file_system.and_then(|found| u32::try_from(found.filesystem_type().0).ok()).unwrap_or(0);
+    PathReport {
+        has_files,
+        is_shared: is_special || NETWORK_TYPES.contains(&kind) || kind == FUSE && has_files,
+        identity: metadata.as_ref().and_then(identity).unwrap_or(0),
+    }
+}
+
+/// True if a tree has more than directories, such as `lost+found` or the sources of other mounts.
+fn has_files(root: &Path) -> bool {
+    let (mut pending, mut count) = (vec![root.to_owned()], 0);
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            count += 1;
+            if count > MAX_DIRECTORIES || entry.file_type().is_ok_and(|kind| !kind.is_dir()) {
+                return true;
+            }
+            pending.push(entry.path());
+        }
+    }
+    false
+}
+
+/// Includes the boot, because machines from one disk image have the same inodes.
+fn identity(metadata: &Metadata) -> Option<u64> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(
+        fnv(format!("{boot} {} {} {:?}", metadata.dev(), metadata.ino(), metadata.created().ok()).as_bytes()),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn only_files_are_content() {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, file) = (dir.path().join("db"), dir.path().join("db/base/1"));
+        assert_eq!(report(&db), PathReport::default());
+        fs::create_dir_all(db.join("base")).unwrap();
+        let empty = report(&db);
+        assert!(!empty.has_files && !empty.is_shared && empty.identity != report(dir.path()).identity);
+        fs::write(&file, "").unwrap();
+        assert_eq!(report(&db), PathReport { has_files: true, ..empty });
+        assert!(!report(&file).has_files);
+        fs::write(&file, "row").unwrap();
+        assert!(report(&file).has_files);
+    }
+
+    #[test]
+    fn sockets_and_devices_are_not_data_of_the_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("agent");
+        let _listener = UnixListener::bind(&socket).unwrap();
+        for path in [&socket, Path::new("/dev/null")] {
+            assert!(matches!(report(path), PathReport { has_files: true, is_shared: true, .. }));
+        }
+    }
+}
