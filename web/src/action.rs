@@ -88,8 +88,8 @@ pub const ACTIONS: &[Action] = &[
         &["--availability=", "--label-add=", "--label-rm=", "--move-volumes"],
     ),
     action("volume move", "MoveVolume", &["--to="]),
-    Action { has_dry_run: false, ..action("volume snapshot", "SnapshotVolumes", &[]) },
-    Action { has_dry_run: false, ..action("volume backup", "SaveVolumesNow", &[]) },
+    Action { has_dry_run: false, ..action("volume snapshot", "SnapshotVolumes", &["--together"]) },
+    Action { has_dry_run: false, ..action("volume backup", "SaveVolumesNow", &["--together"]) },
     removal("node rm", "RemoveNode"),
     Action {
         confirmed_flags: Some(&["--force"]),

@@ -2,6 +2,7 @@
 //! `docs/compatibility.md`.
 
 mod cluster_update;
+mod data;
 mod every_setting;
 mod held;
 mod level;

@@ -302,6 +302,17 @@ test.describe("in another time zone", () => {
     await page.getByRole("option", { name: "Restore ledger" }).click();
     await expect(entries.first()).toContainText("replaced");
     await expect(sheet(page)).toContainText(`--id ${newer} ledger`);
+
+    const snapshots = () => swarmctl("volume history wal --format {{.ID}}").trim().split("\n").length;
+    const before = snapshots();
+    const row = page.getByRole("row", { name: "ledger" });
+    await page.keyboard.press("Escape");
+    await button(row, "Back up").click();
+    await expect(sheet(page)).toContainText("swarmctl volume backup --together ledger");
+    await page.keyboard.press("Escape");
+    await button(row, "Snapshot").click();
+    await apply(page);
+    expect(snapshots()).toBe(before + 1);
     swarmctl("service rm books");
   });
 });

@@ -83,6 +83,8 @@ pub(super) struct Cluster {
     pub(super) has_autolock: bool,
     /// True if there are backups, and no user has seen the key that opens them.
     pub(super) is_key_unseen: bool,
+    /// Reasons why scheduled backups of volumes cannot run.
+    pub(super) backup_obstacles: Vec<String>,
     /// Alerts of the managers, which also watch services, volumes and domains; or the reason why they cannot be read.
     pub(super) alerts: Result<Alerts, String>,
     /// Reason why the backup target cannot be read; empty: it can, or there is none. `None`: it has not responded yet.
@@ -356,6 +358,8 @@ fn backups(cluster: &Cluster) -> Vec<Finding> {
         let why = format!("the backup target cannot be read: {place}");
         found.push(wrong("backups", "", why, "choose another target: swarmctl backup target set"));
     }
+    let remedy = "correct that, or turn the schedule off: swarmctl volume update --backup off VOLUME";
+    found.extend(cluster.backup_obstacles.iter().map(|why| wrong("backups", "", why, remedy)));
     if cluster.is_key_unseen {
         let why = "if the cluster is lost, so is its backup key";
         found.push(wrong("backups", "", why, "store the key outside the cluster: swarmctl backup key"));

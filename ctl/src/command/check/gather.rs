@@ -17,7 +17,7 @@ use tonic::Code;
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
 use super::{balancer, image, level, service};
 use crate::client::Client;
-use crate::command::{address, backup, domain, node};
+use crate::command::{address, backup, domain, node, volume};
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 
@@ -129,7 +129,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         found
     };
     let place = async { backup::copies(client).await.err().unwrap_or_default() };
-    let (nodes, networks, alerts, closed, place, balancers, levels, images, services) = tokio::join!(
+    let (nodes, networks, alerts, closed, place, balancers, levels, images, services, unsaved) = tokio::join!(
         nodes,
         settled_networks(client, &deadline),
         deadline.limit(alerts(client)),
@@ -139,6 +139,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         deadline.limit(level::findings(client)),
         deadline.limit(image::findings(client)),
         deadline.limit(service::read(client)),
+        deadline.limit(volume::schedule::obstacles(client, |_| true)),
     );
     let (nodes, has_leader) = nodes?;
     let has_new_leader =
@@ -166,6 +167,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         cert_life: Duration::from_millis(spec.cert_expiry_ms),
         has_autolock: spec.autolock.unwrap_or_default(),
         is_key_unseen,
+        backup_obstacles: unsaved.unwrap_or_default(),
         alerts,
         place,
     };

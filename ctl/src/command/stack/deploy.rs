@@ -14,7 +14,7 @@ use super::prepare::{Prepared, prepare};
 use super::{change, deferred, removal};
 use crate::client::{Client, UPDATE_TRIES};
 use crate::command::service::registry_login;
-use crate::command::volume::anonymous;
+use crate::command::volume::{anonymous, schedule};
 use crate::command::{domain, dry_run, network};
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -81,6 +81,9 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             Err(failure) => return Err(failure),
             Ok(mut services) => {
+                if !args.dry_run {
+                    warn_of_backups(stack, client).await;
+                }
                 let followed: Vec<String> = services.iter().map(|service| service.name.clone()).collect();
                 // A change may also affect other services, such as those that share a volume.
                 if prepared.plan.steps.is_empty() {
@@ -104,6 +107,16 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                 return prune(args, &prepared.plan, client).await;
             }
         }
+    }
+}
+
+/// Each deploy warns, also one that changes nothing.
+async fn warn_of_backups(stack: &StackSpec, client: &Client) {
+    let containers = stack.services.iter().map(|service| &service.spec.task.container);
+    let mounted: Vec<&str> =
+        containers.flat_map(|container| &container.mounts).map(|mount| mount.source.as_str()).collect();
+    if !mounted.is_empty() {
+        client.warnings.print(&schedule::obstacles(client, |name| mounted.contains(&name)).await);
     }
 }
 

@@ -19,6 +19,9 @@ use crate::output::{self, human};
 pub(crate) struct Args {
     #[command(flatten)]
     shown: Shown,
+    /// Include the other volumes that the same tasks write
+    #[arg(long)]
+    together: bool,
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
 }
@@ -35,7 +38,8 @@ pub(crate) struct Shown {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let request = SaveVolumesNowRequest { volumes: args.volumes.clone() };
+    let others = super::together::others(client, &args.volumes, args.together).await?;
+    let request = SaveVolumesNowRequest { volumes: [args.volumes, others].concat() };
     let steps = client.control().save_volumes_now(request).await?.into_inner();
     let done = follow(steps, &args.shown, "saving").await?;
     // As many as there are different volumes: one may have been named twice.

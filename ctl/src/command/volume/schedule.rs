@@ -1,13 +1,12 @@
 //! Warnings about settings for backups that have no effect, or none yet.
 
-use swarm_proto::v1::{GetBackupTargetRequest, GetVolumeRequest};
+use swarm_proto::v1::{GetBackupTargetRequest, GetVolumeRequest, ListVolumesRequest};
 use swarm_types::volume::Volume;
 
 use super::Known;
 use crate::client::Client;
 use crate::error::Outcome;
 use crate::flags::volume_backup::BackupFlags;
-use crate::output;
 
 /// Prints what keeps the flags that were just stored for a volume from having their effect.
 pub(super) async fn warn(client: &Client, reference: &str, flags: &BackupFlags) {
@@ -16,8 +15,21 @@ pub(super) async fn warn(client: &Client, reference: &str, flags: &BackupFlags) 
     }
     // The change is made, even if this cannot be read.
     if let Ok((volume, has_target)) = read(client, reference).await {
-        output::warnings(&warnings(&volume, has_target, flags));
+        client.warnings.print(&warnings(&volume, has_target, flags));
+        client.warnings.print(&obstacles(client, |name| name == volume.spec.annotations.name).await);
     }
+}
+
+/// Returns why the scheduled backups of the volumes with a wanted name cannot run.
+pub(crate) async fn obstacles(client: &Client, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let listed = client.control().list_volumes(ListVolumesRequest::default()).await;
+    let entries = listed.map(|list| list.into_inner().volumes).unwrap_or_default();
+    let blocked = entries.into_iter().filter(|entry| !entry.backup_obstacle.is_empty());
+    blocked
+        .filter_map(|entry| {
+            is_wanted(&entry.volume?.spec?.annotations?.name).then_some(entry.backup_obstacle)
+        })
+        .collect()
 }
 
 /// Returns a volume, and whether the cluster has a backup target.

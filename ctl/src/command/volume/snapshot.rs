@@ -5,7 +5,9 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use swarm_proto::v1::{RemoveVolumeSnapshotRequest, SnapshotVolumesRequest, SnapshotVolumesResponse};
 use swarm_types::time::Timestamp;
+use tonic::Code;
 
+use super::together;
 use crate::client::Client;
 use crate::error::{Failure, Outcome, Several};
 use crate::flags::duration;
@@ -25,6 +27,9 @@ pub(crate) struct Args {
     /// Remove the snapshot with this ID or ID prefix
     #[arg(long, value_name = "ID", conflicts_with = "keep", value_parser = NonEmptyStringValueParser::new())]
     rm: Option<String>,
+    /// Include the other volumes that the same tasks write
+    #[arg(long, conflicts_with = "rm")]
+    together: bool,
     /// Print only the ID
     #[arg(short, long)]
     quiet: bool,
@@ -36,9 +41,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if let Some(id) = &args.rm {
         return remove(id, args.volumes, client).await;
     }
-    let keep_ms = u64::try_from(args.keep.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
-    let request = SnapshotVolumesRequest { volumes: args.volumes, keep_ms };
-    let taken = client.control().snapshot_volumes(request).await?.into_inner();
+    let taken = take(&args, client).await?;
     let Some(first) = taken.entries.iter().find_map(|entry| entry.snapshot.as_ref()) else {
         return Err(Failure::Refused("no snapshot was taken: no node has data for these volumes".into()));
     };
@@ -47,6 +50,25 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     output::line(&first.id);
     Ok(())
+}
+
+async fn take(args: &Args, client: &Client) -> Outcome<SnapshotVolumesResponse> {
+    let keep_ms = u64::try_from(args.keep.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+    let request =
+        |others: &[String]| SnapshotVolumesRequest { volumes: [&args.volumes, others].concat(), keep_ms };
+    let mut others = together::others(client, &args.volumes, args.together).await?;
+    let refusal = match client.control().snapshot_volumes(request(&others)).await {
+        Err(refusal) if refusal.code() == Code::FailedPrecondition => refusal,
+        result => return Ok(result?.into_inner()),
+    };
+    let left_out = together::without_snapshots(client, &others).await?;
+    if left_out.is_empty() {
+        return Err(refusal.into());
+    }
+    others.retain(|name| !left_out.contains(name));
+    let taken = client.control().snapshot_volumes(request(&others)).await?;
+    together::warn(&left_out, refusal.message());
+    Ok(taken.into_inner())
 }
 
 async fn remove(id: &str, volumes: Vec<String>, client: &Client) -> Outcome {

@@ -8,7 +8,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  swarmctl volume use --node w1 db     continue with the copy on w1, or fail over to it\n  swarmctl volume use --empty cache    start empty; existing copies are kept"
+    after_help = "Examples:\n  swarmctl volume use --node w1 db     continue with the copy on w1, or fail over to it\n  swarmctl volume use --empty cache    start empty; existing copies are kept\n  swarmctl volume use --empty /srv/db  the same for the directory of a bind mount"
 )]
 pub(crate) struct Args {
     /// Node whose copy is used
@@ -20,6 +20,7 @@ pub(crate) struct Args {
     /// Fail over to the standby node without waiting for leases; only if the lost host is powered off
     #[arg(long, conflicts_with = "empty")]
     force: bool,
+    /// Name of a volume, or absolute source path of a bind mount
     #[arg(value_name = "VOLUME")]
     volume: String,
 }

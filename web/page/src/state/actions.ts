@@ -107,14 +107,14 @@ export const volumeCopies = (name: string): Action[] => [
   {
     label: "Snapshot",
     title: `Take a snapshot of ${name}`,
-    description: "The snapshot stays on the node of the data for a day.",
-    commands: () => [["volume", "snapshot", name]],
+    description: "The snapshot includes the service's other volumes, and stays on their node for a day.",
+    commands: () => [["volume", "snapshot", "--together", name]],
   },
   {
     label: "Back up",
     title: `Back up ${name} now`,
-    description: "Saves the volume to the backup target, with the method of its scheduled backups.",
-    commands: () => [["volume", "backup", name]],
+    description: "Saves the volume and the other volumes of its service to the backup target.",
+    commands: () => [["volume", "backup", "--together", name]],
   },
 ];
 

@@ -51,6 +51,7 @@ fn cluster(names: &[&str]) -> Cluster {
         cert_life: DAY * 90,
         has_autolock: false,
         is_key_unseen: false,
+        backup_obstacles: Vec::new(),
         alerts: Ok(Alerts::default()),
         place: Some(String::new()),
     }

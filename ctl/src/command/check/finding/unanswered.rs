@@ -18,6 +18,7 @@ impl Cluster {
             cert_life: Duration::ZERO,
             has_autolock: false,
             is_key_unseen: false,
+            backup_obstacles: Vec::new(),
             alerts: Err(String::new()),
             place: None,
         }

@@ -1,0 +1,84 @@
+//! The directories and volumes that a release has written are found after the upgrade, and tasks stay with them.
+
+use swarm_tests::hosts::{Hosts, until};
+
+use super::{install, stop, with_releases};
+
+const STACK: &str = "
+services:
+  db: {image: 'demo:1', stop_signal: SIGKILL, volumes: ['./srv/db:/data']}
+  init: {image: 'demo:1', command: touch /keys/key, restart: 'no', volumes: ['keys:/keys', 'more:/more']}
+volumes: {keys: {x-backup: daily}, more: }
+";
+
+/// Gives each host a `./srv` of its own, with an empty directory for the database.
+fn separate_disks(h: &Hosts) {
+    let srv = h.scratch().join("srv");
+    std::fs::create_dir(&srv).unwrap();
+    for host in ["m1", "w1"] {
+        let disk = h.scratch().join(format!("disk-{host}"));
+        std::fs::create_dir_all(disk.join("db")).unwrap();
+        assert_eq!(h.sh(host, &format!("mount --bind {} {}", disk.display(), srv.display())).code, 0);
+    }
+}
+
+#[test]
+fn tasks_stay_with_the_data_from_before_the_upgrade() {
+    with_releases(
+        "release from 0.3.0 on",
+        |programs| programs.reports_level(),
+        |programs| {
+            ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
+            let mut h = programs.hosts(1, programs.old().join("swarmctl"));
+            separate_disks(&h);
+            let file = h.scratch().join("stack.yaml");
+            std::fs::write(&file, STACK).unwrap();
+            let deploy = format!("stack deploy -d --resolve-image never -c {} app", file.display());
+            h.ok("m1", "node update --availability pause m1");
+            h.ok("m1", &deploy);
+            h.until_running("m1", "app_db", 1);
+            until("the job has ended", || h.ok("m1", "service ps app_init").contains("Complete"));
+            h.ok("m1", "exec app_db touch /data/row");
+            h.ok("m1", "node update --availability active m1");
+            let task = h.running("m1", "app_db").remove(0).id;
+
+            for host in ["m1", "w1"] {
+                install(&programs.new, &programs.of(host));
+                stop(&h, host);
+                h.cluster.start(host).unwrap();
+            }
+            h.use_swarmctl(programs.new.join("swarmctl"));
+            until("the same task is reachable", || h.ctl("m1", &format!("exec {task} true")).code == 0);
+            check_backups(&h, &deploy);
+            h.ok("m1", "stack rm app");
+            h.ok("m1", "node update --availability drain w1");
+            h.ok("m1", &deploy);
+            for service in ["app_db", "app_init"] {
+                until("it waits", || {
+                    h.ctl("m1", &format!("why {service}")).out.contains("is on w1 (drained)")
+                });
+            }
+            let disk = |host| h.scratch().join(format!("disk-{host}/db/row"));
+            std::fs::copy(disk("w1"), disk("m1")).unwrap();
+            h.ok("m1", &format!("volume use --node m1 {}/srv/db", h.scratch().display()));
+            h.until_running("m1", "app_db", 1);
+            h.ok("m1", "exec app_db test -e /data/row");
+            h.end();
+        },
+    );
+}
+
+fn check_backups(h: &Hosts, deploy: &str) {
+    let obstacle = "volume app_keys is not backed up until a backup target is set";
+    let (deployed, checked) = (h.ctl("m1", deploy), h.ctl("m1", "check --format json"));
+    assert!(deployed.code == 0 && deployed.err.contains(obstacle), "{deployed}");
+    assert!(checked.code == 1 && checked.out.contains(obstacle), "{checked}");
+    let target = h.scratch().join("target");
+    std::fs::create_dir(&target).unwrap();
+    h.ok("m1", "volume update --backup off app_keys");
+    h.ok("m1", &format!("backup target set {}", target.display()));
+    let alone = h.ctl("m1", "volume backup -q app_keys");
+    assert!(alone.out == "app_keys\n" && alone.err.contains("left out (app_more)"), "{alone}");
+    let together = h.ok("m1", "volume backup -q --together app_keys");
+    assert!(together.contains("app_keys") && together.contains("app_more"), "{together}");
+}
