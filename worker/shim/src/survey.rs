@@ -34,6 +34,8 @@ const NETWORK_TYPES: [u32; 12] = [
 const FUSE: u32 = 0x6573_5546;
 /// A tree with more directories counts as content.
 const MAX_DIRECTORIES: usize = 1000;
+/// Files that only keep an empty directory in Git. A checkout on each node has them, but not the data.
+const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".keep", ".gitignore"];
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "PathReport")]
@@ -76,13 +78,15 @@ fn report(path: &Path) -> PathReport {
     }
 }
 
-/// True if a tree has more than directories, such as `lost+found` or the sources of other mounts.
+/// True if a tree has more than placeholders and directories, such as `lost+found` or the sources of other mounts.
 fn has_files(root: &Path) -> bool {
     let (mut pending, mut count) = (vec![root.to_owned()], 0);
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             count += 1;
-            if count > MAX_DIRECTORIES || entry.file_type().is_ok_and(|kind| !kind.is_dir()) {
+            let is_file = entry.file_type().is_ok_and(|kind| !kind.is_dir());
+            let is_placeholder = PLACEHOLDERS.iter().any(|name| entry.file_name() == *name);
+            if count > MAX_DIRECTORIES || is_file && !is_placeholder {
                 return true;
             }
             pending.push(entry.path());
@@ -118,6 +122,16 @@ mod tests {
         assert!(!report(&file).has_files);
         fs::write(&file, "row").unwrap();
         assert!(report(&file).has_files);
+    }
+
+    #[test]
+    fn the_empty_directory_of_a_checkout_has_no_content() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(".gitkeep"), "").unwrap();
+        fs::write(dir.path().join(".gitignore"), "*\n").unwrap();
+        assert!(!report(dir.path()).has_files);
+        fs::write(dir.path().join(".env"), "").unwrap();
+        assert!(report(dir.path()).has_files);
     }
 
     #[test]
