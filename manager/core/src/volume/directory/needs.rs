@@ -243,9 +243,11 @@ impl<'a> Site<'a> {
         let is_replaceable = self.copy(&home).is_some_and(|copy| {
             copy.report.is_shared || self.replicas == Replicas::Sharing && copy.origin == Origin::Provided
         });
+        // The files that a reader has seen are outdated once the writers have left its node.
+        let is_home_current = is_bound || !self.directory.is_some_and(Directory::is_written);
         let distance = |node: NodeId| match self.copy(&node) {
             _ if node == home && is_bound && !is_replaceable => Distance::Own,
-            _ if node == home || self.is_written_on(&node) => Distance::HasFiles,
+            _ if node == home && is_home_current || self.is_written_on(&node) => Distance::HasFiles,
             Some(copy) if copy.report.is_shared => Distance::HasFiles,
             Some(copy) if matches!(copy.origin, Origin::Empty | Origin::Written) => Distance::Empty,
             Some(_) | None => Distance::HasFiles,

@@ -189,6 +189,21 @@ fn a_reader_gets_a_new_directory_only_if_no_node_has_files() {
 }
 
 #[test]
+fn a_reader_follows_the_writer_that_has_left_its_node() {
+    let mut world = World::new(&[], FILES);
+    let (db, dump) = (world.deploy(spec("db", 1, false)), world.deploy(spec("dump", 1, true)));
+    assert_eq!([world.nodes(&db), world.nodes(&dump)], ["a", "a"]);
+    world.deploy(spec("db", 0, false));
+    world.deploy(spec("dump", 0, true));
+    world.disks.insert("b".into(), FILES);
+    world.drain("a");
+    world.deploy(spec("db", 1, false));
+    world.drain("");
+    world.deploy(spec("dump", 1, true));
+    assert_eq!([world.nodes(&db), world.nodes(&dump)], ["b", "b"]);
+}
+
+#[test]
 fn services_of_a_stack_meet_at_a_new_directory_but_not_at_a_common_one() {
     for (nodes, expected) in [(&[][..], 1), (&["a", "b", "c"], 3)] {
         let mut world = World::new(nodes, FILES);
