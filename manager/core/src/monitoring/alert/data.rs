@@ -184,6 +184,8 @@ mod tests {
         world.settle(PATIENCE);
         let (view, mut texts) = (world.view(), String::new());
         condition(&view, view.service(&id).unwrap(), &mut |_, _, text| texts += &text);
-        assert!(texts.contains("directory /srv is on a (not ready): wait for a, or start empty"), "{texts}");
+        let advice = "directory /srv is on a (not ready): wait for a, or restore it on another node while the \
+                      service is scaled to 0, or start empty";
+        assert!(texts.contains(advice), "{texts}");
     }
 }

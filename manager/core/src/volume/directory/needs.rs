@@ -114,12 +114,13 @@ impl Directories {
             return Some(format!("directory {path} is set to start empty: remove its files on a node"));
         };
         let name = view.node(&id).map_or(home.node_name.as_str(), |node| node.display_name());
+        let restore = "restore it on another node while the service is scaled to 0";
         let mut remedies = vec![match view.node(&id).map(|node| node.status.state) {
             Some(NodeState::Ready) => {
                 "scale the service to 0 and copy it to another node once its task has stopped".to_owned()
             }
-            Some(NodeState::Unknown | NodeState::Down) => format!("wait for {name}"),
-            None => "restore it on another node while the service is scaled to 0".to_owned(),
+            Some(NodeState::Unknown | NodeState::Down) => format!("wait for {name}, or {restore}"),
+            None => restore.to_owned(),
         }];
         let has_other_files = |node: &&Arc<Node>| {
             let has_files = node.directories.get(&need.path).is_some_and(|copy| copy.report.has_files);
