@@ -38,9 +38,13 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         };
         let count = view.volumes().filter(|volume| has_data(volume)).count();
         if count > 0 && !target.is_refused {
+            let risk = match count {
+                1 => "1 volume has data that would be lost with its node".to_owned(),
+                _ => format!("{count} volumes have data that would be lost with their node"),
+            };
             let text = format!(
-                "{count} volumes have data that would be lost with their node: set a backup target with \
-                 `swarmctl backup target set URL`, or opt out with `swarmctl backup target none`"
+                "{risk}: set a backup target with `swarmctl backup target set URL`, or opt out with \
+                 `swarmctl backup target none`"
             );
             add(AlertKind::NoBackupTarget, String::new(), "", text);
         }
@@ -165,7 +169,7 @@ mod tests {
         let [(AlertKind::NoBackupTarget, text)] = &alerts("", false, HOUR * 25)[..] else {
             panic!("one alert")
         };
-        assert!(text.starts_with("1 volumes have data"), "{text}");
+        assert!(text.starts_with("1 volume has data"), "{text}");
         assert_eq!(alerts("", true, HOUR * 25), []);
     }
 }
