@@ -56,10 +56,14 @@ fn release_on_another_port_waits(h: &Hosts) {
 }
 
 fn next_daemon_waits_until_the_port_is_corrected(h: &Hosts) {
+    let before = h.until_task("m1", "moved", "Starting", WRONG_PORT);
     h.cluster.kill_daemon("m1").unwrap();
     h.cluster.start("m1").unwrap();
-    h.until_task("m1", "moved", "Starting", WRONG_PORT);
-    h.ok("m1", "service update -q --publish-rm 80 --publish-add 8081:81 moved");
+    // Another wrong port, because the managers still have the message of the last daemon.
+    h.ok("m1", "service update -d --publish-rm 80 --publish-add 8081:82 moved");
+    let after = h.until_task("m1", "moved", "Starting", "port 8081/tcp leads to port 82");
+    assert_eq!(after.id, before.id, "the update has gone on to the next replica");
+    h.ok("m1", "service update -q --publish-rm 82 --publish-add 8081:81 moved");
     h.until_running("m1", "moved", 2);
     until("the new port serves", || always_answers(h, 8081));
 }

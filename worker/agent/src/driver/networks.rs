@@ -59,6 +59,7 @@ impl Driver {
 
     pub(super) fn want_networks(&mut self, turn: u64, set: Arc<NetworkSet>) {
         self.agent.containers.set_networks(&set);
+        self.agent.executor.networks().receive(Arc::clone(&set));
         self.networks.wanted = Some((turn, Arc::clone(&set)));
         self.networks.unkept = Some(set).filter(|_| !self.agent.executor.networks().discards_sets());
         self.apply_networks();

@@ -33,6 +33,9 @@ pub struct Answered {
 
 /// Networks of this node.
 pub trait NetworkService: Send + Sync {
+    /// Stores a set as soon as it arrives, and so before the tasks that managers send after it. [`NetworkService::apply`]
+    /// gets it, or a later one, when the kernel has the previous set.
+    fn receive(&self, set: Arc<NetworkSet>);
     /// Applies `set` to the kernel and keeps it applied. Resolves when that is done as far as possible:
     /// [`NetworkService::status`] lists what failed. A later call replaces an earlier one, which then
     /// resolves together with it. The networks stay when the daemon stops.
@@ -195,8 +198,8 @@ pub trait TaskNetworks: NetworkService {
     fn detach(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>>;
     /// Returns what [`TaskNetworks::attach`] created for a task; the default if it created nothing.
     fn links(&self, task: TaskId) -> TaskLinks;
-    /// Returns the node's current network set.
-    fn set(&self) -> Arc<NetworkSet>;
+    /// Returns the newest set that the node has received. The kernel may not have it yet.
+    fn received_set(&self) -> Arc<NetworkSet>;
     /// Starts the IPv6 relays that the task's program needs. Called before the task is reported as running, from when on it
     /// gets clients.
     fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()>;
@@ -232,6 +235,7 @@ impl NoNetworks {
 }
 
 impl NetworkService for NoNetworks {
+    fn receive(&self, _set: Arc<NetworkSet>) {}
     fn apply(&self, _set: Arc<NetworkSet>) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
@@ -265,7 +269,7 @@ impl TaskNetworks for NoNetworks {
     fn start_relays(&self, _: TaskId, _: ServiceId) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
-    fn set(&self) -> Arc<NetworkSet> {
+    fn received_set(&self) -> Arc<NetworkSet> {
         Arc::default()
     }
     fn keep_only<'a>(&'a self, _: &'a BTreeSet<TaskId>) -> BoxFuture<'a, Result<(), ExecError>> {

@@ -18,6 +18,7 @@ use crate::standalone::Refusal;
 /// Simulated networks.
 #[derive(Debug, Default)]
 pub struct FakeNetworks {
+    received: watch::Sender<Arc<NetworkSet>>,
     set: watch::Sender<Arc<NetworkSet>>,
     status: watch::Sender<NetworkStatus>,
     stuck: watch::Sender<bool>,
@@ -27,6 +28,11 @@ pub struct FakeNetworks {
 }
 
 impl FakeNetworks {
+    /// Returns the last received set.
+    pub fn received_set(&self) -> Arc<NetworkSet> {
+        Arc::clone(&self.received.borrow())
+    }
+
     /// Returns the last applied set and its changes.
     pub fn set(&self) -> watch::Receiver<Arc<NetworkSet>> {
         self.set.subscribe()
@@ -54,6 +60,9 @@ impl FakeNetworks {
 }
 
 impl NetworkService for FakeNetworks {
+    fn receive(&self, set: Arc<NetworkSet>) {
+        self.received.send_replace(set);
+    }
     fn apply(&self, set: Arc<NetworkSet>) -> BoxFuture<'_, ()> {
         async move {
             let mut stuck = self.stuck.subscribe();

@@ -2,6 +2,7 @@
 
 use swarm_proto::v1;
 use swarm_types::network::set::{NetworkDifference, NetworkProblem};
+use swarm_types::task::state::TaskState;
 use v1::command::Command;
 use v1::session_message::Message;
 
@@ -60,6 +61,21 @@ async fn sets_are_applied_reported_and_outlive_the_daemon_and_the_managers() {
     node.handle.leave();
     node.stopped().await;
     assert!(executor.fake_networks().set().borrow().own.is_none());
+}
+
+/// A start reads the routes to its task from the set.
+#[tokio::test]
+async fn the_executor_has_the_set_of_a_task_while_the_kernel_is_busy() {
+    let world = World::new().await;
+    let _node = world.node();
+    world.session(1).await;
+    let fake = world.executor.fake_networks();
+    fake.stick(true);
+    world.manager.send(networks(None, 1, 1));
+    world.manager.send(networks(Some(1), 2, 2));
+    world.manager.want("t1", "image:1", TaskState::Running);
+    world.manager.task_is("t1", TaskState::Running).await;
+    assert_eq!((fake.received_set().version, world.epoch()), (2, None));
 }
 
 #[tokio::test]

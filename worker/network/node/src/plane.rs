@@ -74,6 +74,9 @@ pub struct DataPlane {
     /// may have stopped waiting.
     begun: Mutex<BTreeSet<TaskId>>,
     attaching: Semaphore,
+    /// Newest set of the managers. It knows the routes to every task that the node has.
+    received_set: watch::Sender<Arc<NetworkSet>>,
+    /// Set that the kernel has.
     set: watch::Receiver<Arc<NetworkSet>>,
     own: watch::Receiver<Arc<NodeNetworks>>,
     status: Arc<watch::Sender<NetworkStatus>>,
@@ -133,6 +136,7 @@ impl DataPlane {
             tasks,
             begun,
             attaching: Semaphore::new(ATTACHED_AT_ONCE),
+            received_set: watch::Sender::default(),
             set,
             own,
             status,
@@ -154,18 +158,29 @@ impl DataPlane {
         self.begun.lock().expect("no code panics while it holds the ids")
     }
 
+    /// True if the applied set contains the task on this network. The ingress network lists only tasks with published ports
+    /// or domains, so its presence is sufficient for those that the received set does not list.
+    fn has(&self, applied: &NetworkSet, network: NetworkId, task: TaskId) -> bool {
+        let lists = |set: &NetworkSet| {
+            set.networks.get(&network).is_some_and(|entry| entry.endpoints.contains_key(&task))
+        };
+        let is_ingress = applied.networks.get(&network).is_some_and(|entry| entry.network.ingress);
+        lists(applied) || is_ingress && !lists(&self.received_set.borrow())
+    }
+
     /// Waits until the network set contains the task on all its networks.
     async fn wait_for_networks(&self, task: &Task) -> Result<(), ExecError> {
         let mut set = self.set.clone();
         // The networks alone are not sufficient: they may be left from a previous task, and about to go.
-        let knows = |set: &Arc<NetworkSet>| task.attachments.iter().all(|a| has(set, a.network, task.id));
+        let knows =
+            |set: &Arc<NetworkSet>| task.attachments.iter().all(|a| self.has(set, a.network, task.id));
         match tokio::time::timeout(SET_PATIENCE, set.wait_for(knows)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ExecError::Temporary("the data plane has stopped".into())),
             Err(_) => {
                 let missing = task.attachments.iter().map(|a| a.network);
                 let set = self.set.borrow();
-                let missing: Vec<_> = missing.filter(|n| !has(&set, *n, task.id)).collect();
+                let missing: Vec<_> = missing.filter(|n| !self.has(&set, *n, task.id)).collect();
                 let missing = missing.iter().map(|n| n.short()).collect::<Vec<_>>().join(", ");
                 Err(ExecError::Temporary(format!(
                     "this node has not received the task on network {missing} from a manager yet"
@@ -176,6 +191,10 @@ impl DataPlane {
 }
 
 impl NetworkService for DataPlane {
+    fn receive(&self, set: Arc<NetworkSet>) {
+        self.received_set.send_replace(set);
+    }
+
     fn apply(&self, set: Arc<NetworkSet>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // The engine ends only with the daemon, and then no caller needs an answer.
@@ -361,14 +380,14 @@ impl TaskNetworks for DataPlane {
         }
     }
 
-    fn set(&self) -> Arc<NetworkSet> {
-        Arc::clone(&self.set.borrow())
+    fn received_set(&self) -> Arc<NetworkSet> {
+        Arc::clone(&self.received_set.borrow())
     }
 
     fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let has_own_ports = self.tasks.borrow().get(&task).is_some_and(|local| !local.ports.is_empty());
-            let set = self.set();
+            let set = Arc::clone(&self.set.borrow());
             let endpoint = set.ingress().and_then(|ingress| ingress.services.get(&service));
             if has_own_ports || endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty()) {
                 // The engine ends only with the daemon.
@@ -386,11 +405,4 @@ impl fmt::Debug for DataPlane {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DataPlane").field("kernel", &self.kernel).finish_non_exhaustive()
     }
-}
-
-/// True if the set contains the task on this network. The ingress network, which every node has, lists only
-/// tasks with published ports, so its presence is sufficient.
-fn has(set: &NetworkSet, network: NetworkId, task: TaskId) -> bool {
-    let entry = set.networks.get(&network);
-    entry.is_some_and(|entry| entry.network.ingress || entry.endpoints.contains_key(&task))
 }

@@ -42,7 +42,7 @@ impl RuntimeExecutor {
         let exposed = self.exposed_ports(task.id.as_str());
         while thread_of(pid).is_some() {
             // A user may correct a port meanwhile.
-            let entrances = Entrances::of(task, &self.networks.service.set(), exposed.clone());
+            let entrances = Entrances::of(task, &self.networks.service.received_set(), exposed.clone());
             let (open, age) = (open_ports(&mut sockets), began.elapsed());
             match entrances.verdict(task, &open, age) {
                 Verdict::Runs => return Ok(Some(entrances.listening(&open))),
@@ -70,7 +70,7 @@ impl RuntimeExecutor {
     }
 
     fn entrances(&self, task: &Task) -> Entrances {
-        Entrances::of(task, &self.networks.service.set(), self.exposed_ports(task.id.as_str()))
+        Entrances::of(task, &self.networks.service.received_set(), self.exposed_ports(task.id.as_str()))
     }
 
     /// Returns the TCP ports that the image of a container exposes.

@@ -382,6 +382,32 @@ fn a_task_waits_for_a_network_that_goes_and_comes_again() {
     });
 }
 
+/// The kernel has the ingress network for another service, and is still busy with that set.
+#[test]
+fn a_task_with_a_published_port_waits_for_the_set_that_has_it() {
+    alone(|place| async move {
+        let plane = place.open();
+        plane.apply(Arc::new(set())).await;
+        let mut newer = set();
+        add(&mut newer, "t1", "web", 11);
+        let newer = Arc::new(newer);
+        plane.receive(Arc::clone(&newer));
+        assert_eq!(plane.received_set(), newer);
+        let [mut published, mut outbound] = [task("t1", 11), task("t2", 12)];
+        for task in [&mut published, &mut outbound] {
+            task.attachments.retain(|attachment| attachment.network == "ingress".into());
+        }
+        let mut attach = plane.attach(&published);
+        assert!(futures::poll!(&mut attach).is_pending());
+        // The engine answers in order, so it has had its chance to attach the first task.
+        plane.attach(&outbound).await.unwrap();
+        assert_eq!(place.records(), 1, "only the task without a port is attached");
+        plane.apply(newer).await;
+        attach.await.unwrap();
+        assert_eq!(place.records(), 2);
+    });
+}
+
 /// An agent that must stop a task drops the pending attachment, and then requests its removal.
 #[test]
 fn links_of_abandoned_attachments_are_removed() {
