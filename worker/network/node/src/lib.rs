@@ -26,6 +26,7 @@ mod proxy;
 mod reachability;
 mod record;
 mod resolver;
+mod sets;
 mod settings;
 mod site;
 mod standalone;

@@ -37,13 +37,12 @@ use crate::https::CertificateEnds;
 use crate::keys::{Keys, seed};
 use crate::node_networks::OwnNetworks;
 use crate::record::Records;
+use crate::sets::Sets;
 use crate::settings::Settings;
 use crate::standalone::Standalones;
 
 /// Time limit for managers to assign an address to a container that is not a task.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
-/// Time limit for a task's networks to arrive from managers.
-const SET_PATIENCE: Duration = Duration::from_secs(30);
 /// Most tasks that the engine attaches at a time. Its passes stay short that way, and other changes, such as the switch from
 /// an old task to a new one, do not wait for all tasks of a large deploy.
 const ATTACHED_AT_ONCE: usize = 8;
@@ -74,10 +73,7 @@ pub struct DataPlane {
     /// may have stopped waiting.
     begun: Mutex<BTreeSet<TaskId>>,
     attaching: Semaphore,
-    /// Newest set of the managers. It knows the routes to every task that the node has.
-    received_set: watch::Sender<Arc<NetworkSet>>,
-    /// Set that the kernel has.
-    set: watch::Receiver<Arc<NetworkSet>>,
+    sets: Sets,
     own: watch::Receiver<Arc<NodeNetworks>>,
     status: Arc<watch::Sender<NetworkStatus>>,
     certificates: watch::Receiver<CertificateEnds>,
@@ -136,8 +132,7 @@ impl DataPlane {
             tasks,
             begun,
             attaching: Semaphore::new(ATTACHED_AT_ONCE),
-            received_set: watch::Sender::default(),
-            set,
+            sets: Sets::new(set),
             own,
             status,
             certificates,
@@ -157,42 +152,11 @@ impl DataPlane {
     fn begun(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
         self.begun.lock().expect("no code panics while it holds the ids")
     }
-
-    /// True if the applied set contains the task on this network. The ingress network lists only tasks with published ports
-    /// or domains, so its presence is sufficient for those that the received set does not list.
-    fn has(&self, applied: &NetworkSet, network: NetworkId, task: TaskId) -> bool {
-        let lists = |set: &NetworkSet| {
-            set.networks.get(&network).is_some_and(|entry| entry.endpoints.contains_key(&task))
-        };
-        let is_ingress = applied.networks.get(&network).is_some_and(|entry| entry.network.ingress);
-        lists(applied) || is_ingress && !lists(&self.received_set.borrow())
-    }
-
-    /// Waits until the network set contains the task on all its networks.
-    async fn wait_for_networks(&self, task: &Task) -> Result<(), ExecError> {
-        let mut set = self.set.clone();
-        // The networks alone are not sufficient: they may be left from a previous task, and about to go.
-        let knows =
-            |set: &Arc<NetworkSet>| task.attachments.iter().all(|a| self.has(set, a.network, task.id));
-        match tokio::time::timeout(SET_PATIENCE, set.wait_for(knows)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(ExecError::Temporary("the data plane has stopped".into())),
-            Err(_) => {
-                let missing = task.attachments.iter().map(|a| a.network);
-                let set = self.set.borrow();
-                let missing: Vec<_> = missing.filter(|n| !self.has(&set, *n, task.id)).collect();
-                let missing = missing.iter().map(|n| n.short()).collect::<Vec<_>>().join(", ");
-                Err(ExecError::Temporary(format!(
-                    "this node has not received the task on network {missing} from a manager yet"
-                )))
-            }
-        }
-    }
 }
 
 impl NetworkService for DataPlane {
     fn receive(&self, set: Arc<NetworkSet>) {
-        self.received_set.send_replace(set);
+        self.sets.receive(set);
     }
 
     fn apply(&self, set: Arc<NetworkSet>) -> BoxFuture<'_, ()> {
@@ -233,7 +197,7 @@ impl NetworkService for DataPlane {
     }
 
     fn served_domains(&self) -> BoxFuture<'_, Result<Vec<Domain>, ExecError>> {
-        Box::pin(crate::http_log::served(self.https.clone(), Arc::clone(&self.set.borrow())))
+        Box::pin(crate::http_log::served(self.https.clone(), self.sets.applied()))
     }
 
     fn answered(&self) -> BoxFuture<'_, Result<BTreeMap<String, Answered>, ExecError>> {
@@ -317,7 +281,7 @@ impl TaskNetworks for DataPlane {
             }
             // A container of `docker run` is connected to networks of the cluster next.
             if !task.is_standalone() && !outbound_only {
-                self.wait_for_networks(task).await?;
+                self.sets.wait_for_networks(task).await?;
             }
             let mut local = LocalTask {
                 id: task.id,
@@ -361,7 +325,7 @@ impl TaskNetworks for DataPlane {
     fn links(&self, task: TaskId) -> TaskLinks {
         let tasks = self.tasks.borrow();
         let Some(local) = tasks.get(&task) else { return TaskLinks::default() };
-        let set = self.set.borrow();
+        let set = self.sets.applied();
         // After a restart the set is not known yet. Then all attachments are returned, which does no harm.
         let is_given = |a: &&Attachment| {
             set.networks.get(&a.network).is_none_or(|entry| !entry.network.config_from.is_empty())
@@ -381,13 +345,13 @@ impl TaskNetworks for DataPlane {
     }
 
     fn received_set(&self) -> Arc<NetworkSet> {
-        Arc::clone(&self.received_set.borrow())
+        self.sets.received()
     }
 
     fn start_relays(&self, task: TaskId, service: ServiceId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let has_own_ports = self.tasks.borrow().get(&task).is_some_and(|local| !local.ports.is_empty());
-            let set = Arc::clone(&self.set.borrow());
+            let set = self.sets.applied();
             let endpoint = set.ingress().and_then(|ingress| ingress.services.get(&service));
             if has_own_ports || endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty()) {
                 // The engine ends only with the daemon.
