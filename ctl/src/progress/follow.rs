@@ -116,6 +116,14 @@ impl Watcher {
         matches!(self.progress.verdict(), Verdict::Failed(trouble) if matches!(trouble.what, What::Dependency { .. }))
     }
 
+    /// True if the change has failed only because the programs of a new service keep ending.
+    pub(super) fn keeps_ending(&self) -> bool {
+        let Verdict::Failed(trouble) = self.progress.verdict() else { return false };
+        let has_run = trouble.task.as_ref().is_none_or(|task| task.state != TaskState::Rejected);
+        let is_restarted = matches!(trouble.what, What::Failed { times: 2.. } | What::Completed { .. });
+        self.progress.wait.is_new && is_restarted && has_run
+    }
+
     /// Reads one stream. Returns `None` if the service has converged, or the error that ended the stream.
     async fn read(
         &mut self,

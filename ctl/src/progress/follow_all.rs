@@ -1,18 +1,24 @@
 //! Waits for the changes of several services.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep};
 
 use super::Wait;
 use super::board::Board;
 use super::follow::{WaitFlags, Watcher, nodes};
 use super::screen::Screen;
+use super::start_order::StartOrder;
 use crate::client::Client;
 use crate::error::{Failure, Outcome, Several};
 use crate::level::list_older_managers;
 use crate::output;
+
+/// Pause before a service is watched again, in case the managers report the same failure at once.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// A service to wait for.
 #[derive(Debug, Clone)]
@@ -37,10 +43,13 @@ struct Ended {
     is_serving: bool,
     /// True if the change has failed because it waits for another service.
     is_held: bool,
+    /// True if it has failed because the programs of a new service keep ending.
+    keeps_ending: bool,
 }
 
-/// Shows the progress until the changes of all services have succeeded or failed. Prints a service's own failure at once,
-/// and continues to wait for services that it does not hold back. Returns an error at the end if any has failed.
+/// Shows the progress until the changes of all services have succeeded or failed. Prints a service's own failure as soon
+/// as it counts ([`StartOrder`]), and continues to wait for services that it does not hold back. Returns an error at the end if
+/// any has failed.
 pub(crate) async fn follow_all(client: &Client, services: Vec<Followed>, flags: &WaitFlags) -> Outcome {
     if flags.detach || services.is_empty() {
         return Ok(());
@@ -58,22 +67,50 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
     let names = services.iter().map(|service| (service.name.clone(), service.wait.unchanged_at.is_none()));
     let board = Board::new(names, flags.quiet);
     let nodes = &nodes(client).await;
-    let one = |at: usize| {
+    let one = |at: usize, pause: Duration| {
         let (service, place) = (&services[at], Board::place(&board, at));
         async move {
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
             let screen = Screen::on_board(place);
             let mut watcher = Watcher::new(client, &service.id, screen, service.wait.clone(), nodes.clone());
             let outcome = watcher.run().await;
-            (at, Ended { outcome, is_serving: watcher.is_serving(), is_held: watcher.is_held() })
+            let (is_serving, is_held) = (watcher.is_serving(), watcher.is_held());
+            (at, Ended { outcome, is_serving, is_held, keeps_ending: watcher.keeps_ending() })
         }
     };
     let mut open: BTreeSet<usize> = (0..services.len()).collect();
-    let mut running: FuturesUnordered<_> = (0..services.len()).map(one).collect();
+    let mut running: FuturesUnordered<_> = (0..services.len()).map(|at| one(at, Duration::ZERO)).collect();
     let mut several = Several::new();
     let mut ended = BTreeMap::new();
+    let mut order = StartOrder::new(services.len(), Instant::now());
     while !open.is_empty() {
         let Some((at, Ended { outcome, is_serving, .. })) = take_next(services, &open, &mut ended) else {
             let Some((at, result)) = running.next().await else { break };
+            let (service, was_restarting) = (&services[at], order.is_restarting(at));
+            if result.keeps_ending {
+                dependents(services, &service.name).into_iter().for_each(|held| order.hold(held));
+                if order.tolerates_exit(at, service.wait.patience, Instant::now()) {
+                    running.push(one(at, PAUSE));
+                    continue;
+                }
+            }
+            match &result.outcome {
+                Ok(()) => order.converge(at, Instant::now()),
+                Err(_) if result.is_held => order.hold(at),
+                Err(_) => order.fail(at),
+            }
+            // The services that it has held back can start now.
+            if was_restarting && result.outcome.is_ok() {
+                for held in dependents(services, &service.name) {
+                    order.release(held);
+                    if ended.get(&held).is_some_and(|result: &Ended| result.is_held) {
+                        ended.remove(&held);
+                        running.push(one(held, Duration::ZERO));
+                    }
+                }
+            }
             ended.insert(at, result);
             continue;
         };
@@ -150,7 +187,8 @@ mod tests {
         let (mut open, mut ended): (BTreeSet<_>, _) = ((0..services.len()).collect(), BTreeMap::new());
         let mut order = Vec::new();
         for &(at, is_held) in failures {
-            ended.insert(at, Ended { outcome: Err(Failure::Exit(1)), is_serving: false, is_held });
+            let outcome = Err(Failure::Exit(1));
+            ended.insert(at, Ended { outcome, is_serving: false, is_held, keeps_ending: false });
             while let Some((at, _)) = take_next(services, &open, &mut ended) {
                 open.remove(&at);
                 order.push(at);

@@ -14,6 +14,7 @@ mod schedule;
 mod screen;
 mod seen;
 mod settled;
+mod start_order;
 #[cfg(test)]
 mod tests;
 mod trouble;

@@ -1,5 +1,7 @@
 //! The change of a service that a command waits for.
 
+use std::time::Duration;
+
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::time::Timestamp;
 
@@ -8,6 +10,8 @@ use swarm_types::time::Timestamp;
 pub(crate) struct Wait {
     /// True if the command has created the service.
     pub(crate) is_new: bool,
+    /// Least time for which the tasks of a new service may keep ending, once the other services have settled.
+    pub(crate) patience: Duration,
     /// True if the change belongs to a deploy, which advises `stack rollback` if it fails.
     pub(crate) is_undone_with_stack: bool,
     /// True if the command has started a rollback.

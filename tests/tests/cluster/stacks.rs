@@ -5,6 +5,7 @@ mod file;
 mod repair;
 mod rotation;
 mod size;
+mod start_order;
 mod writers;
 
 use std::collections::BTreeMap;
