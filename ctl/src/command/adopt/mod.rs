@@ -21,12 +21,14 @@ mod volumes;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use swarm_types::defaults::DOCKER_SOCKETS;
 
 use crate::client::Client;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
+use crate::flags::duration;
 use crate::output;
 use docker::Docker;
 use old::Swarm;
@@ -66,6 +68,9 @@ pub(crate) struct Args {
     /// Store your registry credentials in the cluster, so that nodes can pull the images
     #[arg(long)]
     with_registry_auth: bool,
+    /// Time for which a service may keep exiting after the other services have started
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::parse)]
+    start_timeout: Duration,
     /// Directory for the stack files
     #[arg(short, long, value_name = "DIR", default_value = ".")]
     output_dir: PathBuf,
@@ -148,9 +153,17 @@ async fn adopt(args: &Args, swarm: &Swarm, mut plan: Plan<'_>, site: &Site<'_>) 
         let copied = signals.unless_received(Box::pin(copy(args, swarm, &mut plan, site))).await;
         let removed = secrets::remove_helper(site.docker).await;
         let imports = copied.and_then(|imports| removed.map(|()| imports));
-        Box::pin(switch::forward(swarm, &plan, site, imports, &mut signals)).await?;
+        Box::pin(switch::forward(args, swarm, &plan, site, imports, &mut signals)).await?;
     }
-    signals.unless_received(Box::pin(switch::complete(&plan, site))).await?;
+    if let Err(failure) = Box::pin(switch::complete(args, &plan, site, &mut signals)).await {
+        // The user may repair the services with these files.
+        for name in &plan.names {
+            if let Ok((path, _)) = file::write(name, "stack", &args.output_dir, swarm, &site.client).await {
+                output::note(&format!("The stack file of {name} is {}", path.display()));
+            }
+        }
+        return Err(failure);
+    }
     for name in &plan.names {
         let (path, warnings) = file::write(name, "stack", &args.output_dir, swarm, &site.client).await?;
         output::line(&format!("Adopted {name}. Its stack file is {}", path.display()));

@@ -23,14 +23,36 @@ const CONSTRAINTS: &str = "/TaskTemplate/Placement/Constraints";
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Record {
-    /// True once the service has run in this cluster, whose data is then the newer.
-    pub(super) is_complete: bool,
+    /// True once all services of the move have run in this cluster.
+    is_complete: bool,
+    /// True once the service was created in this cluster. Release 0.5.0 does not set it.
+    #[serde(default)]
+    is_deployed: bool,
     mode: Value,
     ports: Vec<Value>,
     constraints: Vec<Value>,
     tasks: Vec<Place>,
     /// Constraints that return its tasks to their data. Docker would start them anywhere, with empty volumes.
     pub(super) pins: Vec<String>,
+}
+
+/// Progress of the move of a service that is stopped in Docker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Stopped,
+    /// From here on, this cluster may have the newer data.
+    Deployed,
+    Complete,
+}
+
+impl Record {
+    pub(super) fn stage(&self) -> Stage {
+        match (self.is_complete, self.is_deployed) {
+            (true, _) => Stage::Complete,
+            (false, true) => Stage::Deployed,
+            (false, false) => Stage::Stopped,
+        }
+    }
 }
 
 /// Slot and node of a running task.
@@ -73,6 +95,11 @@ impl OldService {
         OldService { id, name, unit, spec, running, record }
     }
 
+    /// Returns none while it runs in Docker.
+    pub(super) fn stage(&self) -> Option<Stage> {
+        self.record.as_ref().map(Record::stage)
+    }
+
     pub(super) fn image(&self) -> &str {
         text(&self.spec, "/TaskTemplate/ContainerSpec/Image")
     }
@@ -82,7 +109,7 @@ impl OldService {
     }
 
     /// Returns the spec without tasks and published ports. A service without replicas would keep its ports.
-    pub(super) fn stopped(&self, pins: &[String], is_complete: bool) -> Value {
+    pub(super) fn stopped(&self, pins: &[String], stage: Stage) -> Value {
         let mut spec = self.spec.clone();
         let (mode, ports) = (spec["Mode"].clone(), items(&spec, "/EndpointSpec/Ports").to_vec());
         if !ports.is_empty() {
@@ -90,7 +117,8 @@ impl OldService {
         }
         let constraints = items(&spec, CONSTRAINTS).to_vec();
         let record = Record {
-            is_complete,
+            is_complete: stage == Stage::Complete,
+            is_deployed: stage >= Stage::Deployed,
             mode,
             ports,
             constraints,
@@ -117,7 +145,7 @@ impl OldService {
     /// slot, but puts a new one on the allowed node with the fewest tasks, and keeps tasks that still meet the constraints.
     pub(super) fn partly_restored(&self, slots: usize, swarm: &Swarm) -> Value {
         let record = self.record.clone().unwrap_or_default();
-        let mut spec = self.stopped(&record.pins, record.is_complete);
+        let mut spec = self.stopped(&record.pins, record.stage());
         spec["Mode"]["Replicated"]["Replicas"] = slots.into();
         spec["TaskTemplate"]["Placement"]["Constraints"] = json!(record.constraints);
         let others =

@@ -18,7 +18,7 @@ use swarm_types::network::NetworkSpec;
 use swarm_types::service::ServiceSpec;
 use swarm_types::volume::VolumeSpec;
 
-use super::old::{OldService, Swarm};
+use super::old::{OldService, Stage, Swarm};
 use super::site::Facts;
 
 /// What the user has decided.
@@ -95,6 +95,11 @@ impl PlannedService<'_> {
 }
 
 impl Plan<'_> {
+    /// True if the services write to volumes that Docker does not see, so that a return to it would lose those writes.
+    pub(super) fn has_own_data(&self) -> bool {
+        self.volumes.iter().any(|volume| volume.spec.options.is_empty())
+    }
+
     pub(super) fn has_service(&self, name: &str) -> bool {
         self.services.iter().any(|service| service.old.name == name)
     }
@@ -153,8 +158,7 @@ pub(super) fn plan<'a>(
 fn is_moving(world: World<'_, '_>, name: &str, plan: &mut Plan<'_>) -> bool {
     let services = world.swarm.services_of(&[name.to_owned()]);
     let is_stopped = services.iter().all(|service| service.record.is_some());
-    let has_run =
-        services.iter().any(|service| service.record.as_ref().is_some_and(|record| record.is_complete));
+    let has_run = services.iter().any(|service| service.stage() >= Some(Stage::Deployed));
     let is_deployed = world.is_deployed(name) || (has_run && world.facts.is_none());
     match (is_deployed, is_stopped, has_run) {
         (false, _, false) => return true,

@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use super::docker::Docker;
-use super::old::{OldService, Swarm};
+use super::old::{OldService, Stage, Swarm};
 use super::plan::{Plan, belongs_to, in_both};
 use super::site::Site;
 use super::volumes::Imports;
@@ -61,8 +61,10 @@ impl Signals {
     }
 }
 
-/// Stops the old services and starts the new ones. After a failure, also one of the `imports`, the old ones run again.
+/// Stops the old services and creates the new ones. After a failure, also one of the `imports`, the old ones run again, unless
+/// that could lose a write. Services with data of their own are left to [`complete`], which never removes them.
 pub(super) async fn forward(
+    args: &Args,
     swarm: &Swarm,
     plan: &Plan<'_>,
     site: &Site<'_>,
@@ -86,52 +88,62 @@ pub(super) async fn forward(
     output::note(&format!("Deploying the services, {} s after the stop began", began.elapsed().as_secs()));
     let start = async {
         site.client.warnings.print(&objects::deploy(plan, &site.client, false).await?.warnings);
-        await_running(&site.client, &swarm.services_of(&names)).await
+        if plan.has_own_data() {
+            return Ok(());
+        }
+        await_running(&site.client, &swarm.services_of(&names), args.start_timeout).await
     };
-    match signals.unless_received(Box::pin(start)).await {
-        Ok(()) => Ok(()),
-        // They may have accepted writes, which only the user can give up.
-        Err(failure) if failure.exit_code() == INTERRUPTED => {
-            Err(unfinished("the command was interrupted", &names).with_code(INTERRUPTED))
-        }
-        Err(failure) => {
-            let _optional = tokio::time::timeout(LOG_LIMIT, Box::pin(print_logs(plan, &site.client))).await;
-            output::note(
-                "Returning to Docker. Anything that the new services have written stays in this cluster's volumes",
-            );
-            let restore = async {
-                remove(&site.client, &names).await?;
-                docker_side::restore(site.docker, &names).await
-            };
-            Err(undone(&failure, Box::pin(restore).await, &names))
-        }
+    let Err(failure) = signals.unless_received(Box::pin(start)).await else { return Ok(()) };
+    // A deploy can take effect although its call has failed.
+    if failure.exit_code() == INTERRUPTED || (plan.has_own_data() && may_exist(&site.client, &names).await) {
+        return Err(unfinished(&failure, &names));
     }
+    print_logs(&site.client, &names).await;
+    output::note("Returning to Docker");
+    let restore = async {
+        remove(&site.client, &names).await?;
+        docker_side::restore(site.docker, &names).await
+    };
+    Err(undone(&failure, Box::pin(restore).await, &names))
 }
 
-/// Prints the last output of the services with failed tasks, because it is deleted with them.
-async fn print_logs(plan: &Plan<'_>, client: &Client) -> Outcome {
+/// True unless the managers confirm that these stacks have no service.
+async fn may_exist(client: &Client, names: &[String]) -> bool {
+    let Ok(services) = service::list(client).await else { return true };
+    services.iter().any(|one| names.iter().any(|name| belongs_to(&one.spec.annotations, name)))
+}
+
+/// Prints the last output of the services with failed tasks.
+async fn print_logs(client: &Client, names: &[String]) {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
         args: service::logs::Args,
     }
-    let tasks = client.tasks(None).await?.tasks;
-    let failed =
-        tasks.iter().filter(|task| !task.is_live()).map(|task| task.service_annotations.name.as_str());
-    for name in failed.filter(|name| plan.has_service(name)).collect::<BTreeSet<_>>() {
-        let line = Line::try_parse_from(["logs", "--tail", "20", name])
-            .map_err(|e| Failure::Usage(e.to_string()))?;
-        service::logs::run(line.args, client).await?;
+    let print = async {
+        let tasks = client.tasks(None).await?.tasks;
+        let failed = tasks.iter().filter(|task| !task.is_live()).map(|task| &task.service_annotations);
+        let own = failed.filter(|service| names.iter().any(|name| belongs_to(service, name)));
+        for name in own.map(|service| service.name.as_str()).collect::<BTreeSet<_>>() {
+            let line = Line::try_parse_from(["logs", "--tail", "20", name])
+                .map_err(|e| Failure::Usage(e.to_string()))?;
+            service::logs::run(line.args, client).await?;
+        }
+        Outcome::Ok(())
+    };
+    let _optional = tokio::time::timeout(LOG_LIMIT, Box::pin(print)).await;
+}
+
+fn cause(failure: &Failure) -> String {
+    match failure {
+        Failure::Exit(INTERRUPTED) => "the command was interrupted".to_owned(),
+        Failure::Exit(_) => "a service has not started".to_owned(),
+        other => other.to_string(),
     }
-    Ok(())
 }
 
 /// Returns the error of a move, with the state in which it has left the services.
 fn undone(failure: &Failure, restored: Outcome, names: &[String]) -> Failure {
-    let cause = match failure {
-        Failure::Exit(_) => "a service has not started".to_owned(),
-        other => other.to_string(),
-    };
     let names = names.join(" ");
     let state = match restored {
         Ok(()) => "Nothing was adopted, and the services run in Docker.".to_owned(),
@@ -139,33 +151,47 @@ fn undone(failure: &Failure, restored: Outcome, names: &[String]) -> Failure {
             format!("The services may not be running in Docker: {why}. Run `swarmctl adopt --back {names}`.")
         }
     };
-    Failure::Program(failure.exit_code(), format!("{cause}\n{state}"))
+    Failure::Program(failure.exit_code(), format!("{}\n{state}", cause(failure)))
 }
 
-fn unfinished(cause: &str, names: &[String]) -> Failure {
+/// Returns the error of a move whose new services may have accepted writes, which only the user can give up.
+fn unfinished(failure: &Failure, names: &[String]) -> Failure {
     let names = names.join(" ");
-    Failure::Refused(format!(
-        "{cause}. The services are stopped in Docker: run `swarmctl adopt {names}` to continue, or `swarmctl adopt --back {names}`"
-    ))
+    let text = format!(
+        "{}\nThe services stay in this cluster, where they may have accepted writes, and are stopped in Docker.\n\
+         To finish the move, repair or remove any service that fails (see `swarmctl why SERVICE`), and run `swarmctl adopt {names}`.\n\
+         To return to Docker without the writes since the move, run `swarmctl adopt --back {names}`.",
+        cause(failure)
+    );
+    Failure::Program(failure.exit_code(), text)
 }
 
-/// Records that the move has ended. The services of an interrupted one are awaited, but never removed: they may have run for days.
-pub(super) async fn complete(plan: &Plan<'_>, site: &Site<'_>) -> Outcome {
-    let swarm = Swarm::new(site.docker.read_swarm().await?);
-    let is_open = |old: &&OldService| old.record.as_ref().is_some_and(|record| !record.is_complete);
-    let resumed: Vec<&OldService> = swarm.services_of(&plan.deployed).into_iter().filter(is_open).collect();
-    if await_running(&site.client, &resumed).await.is_err() {
-        return Err(unfinished("not all services run in this cluster", &plan.names));
-    }
-    secrets::remove_helper(site.docker).await?;
-    for old in swarm.services_of(&plan.names).into_iter().filter(is_open) {
-        docker_side::mark_complete(site.docker, &old.id).await?;
-    }
-    Ok(())
+/// Waits for the services that [`forward`] or an earlier command has left, and records that the move has ended.
+pub(super) async fn complete(
+    args: &Args,
+    plan: &Plan<'_>,
+    site: &Site<'_>,
+    signals: &mut Signals,
+) -> Outcome {
+    let finish = async {
+        let swarm = Swarm::new(site.docker.read_swarm().await?);
+        let mut open = swarm.services_of(&plan.names);
+        open.retain(|old| old.stage().is_some_and(|stage| stage < Stage::Complete));
+        let mut awaited = open.clone();
+        awaited.retain(|old| plan.has_own_data() || plan.deployed.contains(&old.unit));
+        docker_side::mark(site.docker, &awaited, Stage::Deployed).await?;
+        if let Err(failure) = await_running(&site.client, &awaited, args.start_timeout).await {
+            print_logs(&site.client, &plan.names).await;
+            return Err(failure);
+        }
+        secrets::remove_helper(site.docker).await?;
+        docker_side::mark(site.docker, &open, Stage::Complete).await
+    };
+    signals.unless_received(Box::pin(finish)).await.map_err(|failure| unfinished(&failure, &plan.names))
 }
 
 /// Waits for the services that ran completely in Docker.
-async fn await_running(client: &Client, old: &[&OldService]) -> Outcome {
+async fn await_running(client: &Client, old: &[&OldService], patience: Duration) -> Outcome {
     let has_run = |service: &Service| {
         let running = old
             .iter()
@@ -181,7 +207,7 @@ async fn await_running(client: &Client, old: &[&OldService]) -> Outcome {
         id: service.id.to_string(),
         name: service.spec.annotations.name,
         depends_on: Vec::new(),
-        wait: Wait { is_new: true, ..Wait::default() },
+        wait: Wait { is_new: true, patience, ..Wait::default() },
     };
     let services = service::list(client).await?.into_iter().filter(has_run).map(followed).collect();
     progress::follow_all(client, services, &WaitFlags { detach: false, quiet: false }).await

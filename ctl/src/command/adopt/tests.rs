@@ -10,7 +10,7 @@ use swarm_types::service::Service;
 
 use super::docker::{HostAnswers, SwarmAnswers, items, text};
 use super::images::{name_of_copy, pinned};
-use super::old::{OldService, Swarm};
+use super::old::{OldService, Stage, Swarm};
 use super::plan::{Choices, Plan, plan};
 use super::report::Report;
 use super::site::{Facts, Host};
@@ -80,9 +80,9 @@ impl Case {
     }
 
     /// Stops the services as `adopt` does.
-    fn stop(&mut self, names: &[&str], is_complete: bool) {
+    fn stop(&mut self, names: &[&str], stage: Stage) {
         let stopped = |plan: Plan<'_>| {
-            Vec::from_iter(plan.services.iter().map(|one| one.old.stopped(&one.pins, is_complete)))
+            Vec::from_iter(plan.services.iter().map(|one| one.old.stopped(&one.pins, stage)))
         };
         for spec in self.check(names, |_, plan| stopped(plan)) {
             let service = self.service(text(&spec, "/Name"));
@@ -312,7 +312,7 @@ fn a_stopped_service_has_no_tasks_or_ports_and_is_restored_as_it_was() {
     let case = Case::new();
     for service in &case.answers.services {
         let old = OldService::new(service, &case.answers.tasks);
-        let spec = old.stopped(&[], false);
+        let spec = old.stopped(&[], Stage::Stopped);
         assert!(items(&spec, "/EndpointSpec/Ports").is_empty());
         assert!(spec["Mode"]["Global"].is_object() || spec["Mode"]["Replicated"]["Replicas"] == 0);
         assert_eq!(
@@ -346,7 +346,7 @@ fn an_interrupted_move_has_the_same_plan() {
         )
     };
     let before = case.check(&names, summary);
-    case.stop(&names, false);
+    case.stop(&names, Stage::Stopped);
     assert_eq!(case.check(&names, summary), before);
 }
 
@@ -355,13 +355,23 @@ fn newer_data_of_this_cluster_is_never_replaced() {
     let mut case = Case::new();
     case.deploy(&["metrics"]);
     case.refuses(&["metrics"], "metrics exists in both clusters");
-    case.stop(&SHOP, false);
+    case.stop(&SHOP, Stage::Stopped);
     case.deploy(&SHOP);
     case.check(&SHOP, |_, plan| {
         assert!(plan.deployed == SHOP && plan.volumes.is_empty() && plan.problems.is_empty())
     });
-    case.stop(&["fragile"], true);
-    case.refuses(&["fragile"], "was adopted and then removed from this cluster");
+    for stage in [Stage::Deployed, Stage::Complete] {
+        let mut case = Case::new();
+        case.stop(&["fragile"], stage);
+        case.refuses(&["fragile"], "was adopted and then removed from this cluster");
+    }
+}
+
+#[test]
+fn only_services_without_volumes_may_return_to_docker_by_themselves() {
+    let case = Case::new();
+    assert!(case.check(&SHOP, |_, plan| plan.has_own_data()));
+    assert!(!case.check(&["fragile"], |_, plan| plan.has_own_data()));
 }
 
 #[test]

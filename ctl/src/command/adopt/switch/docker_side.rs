@@ -8,7 +8,7 @@ use swarm_types::node::NodeState;
 use tokio::time::{Instant, sleep};
 
 use super::super::docker::{Docker, text};
-use super::super::old::{OldService, Swarm, container_name, running, service_of};
+use super::super::old::{OldService, Stage, Swarm, container_name, running, service_of};
 use super::super::plan::Plan;
 use super::super::site::Site;
 use super::{PAUSE, STOP_LIMIT};
@@ -61,7 +61,7 @@ pub(super) async fn stop(plan: &Plan<'_>, docker: &Docker) -> Outcome {
     }
     let stops = plan.services.iter().map(|service| {
         update(docker, &service.old.id, move |current| match current.spec == service.old.spec {
-            true => Ok(service.old.stopped(&service.pins, false)),
+            true => Ok(service.old.stopped(&service.pins, Stage::Stopped)),
             false => Err(changed(&current.name)),
         })
     });
@@ -108,14 +108,16 @@ async fn find_active(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_>) -> Outcome
     Ok(container.map(|container| format!("container {}", container_name(container))))
 }
 
-pub(super) async fn mark_complete(docker: &Docker, id: &str) -> Outcome {
-    update(docker, id, |current| match &current.record {
-        Some(record) => Ok(current.stopped(&record.pins, true)),
+/// Records the progress of the move in the stopped services that are behind it.
+pub(super) async fn mark(docker: &Docker, services: &[&OldService], stage: Stage) -> Outcome {
+    let advance = |current: &OldService| match &current.record {
+        Some(record) => Ok(current.stopped(&record.pins, stage.max(record.stage()))),
         None => {
             Err(Failure::Refused(format!("service {} was started in Docker again: stop it", current.name)))
         }
-    })
-    .await
+    };
+    let behind = services.iter().filter(|old| old.stage() < Some(stage));
+    join_all(behind.map(|old| update(docker, &old.id, advance))).await.into_iter().collect()
 }
 
 /// Starts the stopped services of these stacks again, and waits until they have as many tasks as before.
