@@ -1,6 +1,7 @@
 //! Conversion between messages and [`swarm_types`]: `From` for outgoing objects, which always succeeds, and `TryFrom`
 //! for incoming messages, whose fields may be missing or invalid. The error contains the name of the field.
 
+mod adoption;
 mod alert;
 mod assignment;
 mod certificate;

@@ -18,6 +18,7 @@ mod volume;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_types::cluster::adoption::Adoption;
 use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
@@ -47,6 +48,8 @@ pub struct Cluster {
     pub changed_secrets: BTreeSet<String>,
     /// True if the user is limited to stacks, and sees only their objects.
     pub is_limited: bool,
+    /// Stacks in which the managers replace Docker's socket.
+    pub adoption: Adoption,
 }
 
 /// Changes of a deploy, in this order.
@@ -314,6 +317,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
             continue;
         };
         plan.notes.extend(compare::keep_replicas(&mut new, &old.spec));
+        cluster.adoption.apply(&mut new.spec);
         compare::keep_restarts(&mut new.spec, &old.spec);
         compare::keep_versions(&mut new, &old.spec, &changed);
         equivalent::keep_form(&mut new, &old.spec, cluster);

@@ -9,6 +9,8 @@ pub mod rebalancing;
 pub mod upgrade;
 pub mod version;
 
+pub mod adoption;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -138,6 +140,8 @@ pub struct ClusterSpec {
     pub data_path_port: u16,
     /// Rules of the hosts' firewalls that hold for published ports.
     pub published_ports: PublishedPorts,
+    /// What was adopted from Docker Swarm. None: nothing; in a request: no choice, and an empty value removes it.
+    pub adoption: Option<adoption::Adoption>,
     /// Lifetime of the tunnels' keys: after this time the nodes create new ones.
     pub key_rotation: Duration,
     /// Balancers in front of the cluster, which name the clients of domains.
@@ -179,6 +183,7 @@ impl Default for ClusterSpec {
             subnet_size: defaults::SUBNET_SIZE,
             data_path_port: defaults::DATA_PATH_PORT,
             published_ports: PublishedPorts::Firewall,
+            adoption: None,
             key_rotation: defaults::KEY_ROTATION,
             trusted_proxies: Vec::new(),
             force_rotate: 0,

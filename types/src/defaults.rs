@@ -8,6 +8,8 @@ pub const LISTEN_PORT: u16 = 2377;
 pub const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 /// Usual path of the socket whose clients have the rights of a viewer.
 pub const VIEWER_SOCKET: &str = "/run/swarmd.sock.viewer";
+/// Usual path of the daemon's socket, which also serves Docker's API.
+pub const SOCKET: &str = "/run/swarmd.sock";
 /// Time between two heartbeats of an agent (Swarm: 5 s; shorter here, to detect a dead node within 5 s).
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 /// Number of missed heartbeats after which a node is Down (Swarm: 3 of 5 s).

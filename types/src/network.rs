@@ -1,10 +1,11 @@
 //! Networks: an address space that tasks on many nodes share, or access to a node's own network.
 //!
-//! Files in reading order: `endpoint.rs`, `port_source.rs`, `published_ports.rs`, `site.rs`, `set.rs`,
+//! Files in reading order: `endpoint.rs`, `port_source.rs`, `published_ports.rs`, `firewall_check.rs`, `site.rs`, `set.rs`,
 //! `floating.rs`, `node_network.rs`, `rule_name.rs`. In other crates: `manager/core/src/allocator.rs`,
 //! `worker/network/plan/src/planner.rs`.
 
 pub mod endpoint;
+pub mod firewall_check;
 pub mod floating;
 pub mod node_network;
 pub mod port_source;

@@ -62,6 +62,7 @@ fn object(info: &InfoResponse) -> Value {
             "UserNamespacesRequired": spec.user_namespaces() && spec.user_namespaces_required(),
             "VolumePool": spec.volume_pool.unwrap_or(false),
             "PublishedPorts": published_ports(spec),
+            "Adoption": spec.adoption.as_ref().map(|one| json!({"Stacks": one.stacks, "Ports": one.ports})),
             "NodeDownGrace": node_down_grace_ms(spec).saturating_mul(1_000_000),
             "RestartMaxDelay": spec.restart_max_delay_ms.saturating_mul(1_000_000),
             "Rebalance": rebalance(spec),
@@ -99,6 +100,10 @@ fn settings(cluster: &ClusterSpec, line: &mut dyn FnMut(&str, &dyn std::fmt::Dis
     line("User Namespaces", &if cluster.user_namespaces() { on } else { "off" });
     line("Volume Pool", &if cluster.volume_pool == Some(true) { "on" } else { "off" });
     line("Published Ports", &published_ports(cluster));
+    if let Some(adoption) = &cluster.adoption {
+        line("Adopted Stacks", &adoption.stacks.join(", "));
+        line("Adopted Ports", &adoption.ports.join(", "));
+    }
     line("Task History Retention Limit", &cluster.task_history_limit);
     line("Snapshot Interval", &cluster.snapshot_interval);
     line("Old Snapshots Kept", &cluster.max_snapshots);

@@ -33,9 +33,9 @@ impl Dockerd {
             };
             return Ok(Box::new(UnixStream::connect(&self.socket).await.map_err(failed)?));
         };
-        let first = ConnectDockerRequest { socket: self.socket.clone(), data: Bytes::new() };
+        let first = ConnectDockerRequest { socket: self.socket.clone(), ..Default::default() };
         let (sender, pieces) = mpsc::channel(WINDOW);
-        let pieces = pieces.map(|data| ConnectDockerRequest { socket: String::new(), data });
+        let pieces = pieces.map(|data| ConnectDockerRequest { data, ..Default::default() });
         let responses = node.connect_docker(stream::iter([first]).chain(pieces)).await;
         let responses = responses.map_err(|status| Failure::of_new_call("connect to Docker", status))?;
         let responses = responses.into_inner().map_ok(|response| response.data);

@@ -42,6 +42,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             subnet_size: s.subnet_size.into(),
             data_path_port: s.data_path_port.into(),
             published_ports: s.published_ports.as_str().into(),
+            adoption: s.adoption.as_ref().map(Into::into),
             key_rotation_ms: ms(s.key_rotation),
             node_down_grace_ms: Some(ms(s.node_down_grace)),
             auto_rebalance: s.auto_rebalance,
@@ -82,6 +83,7 @@ impl TryFrom<v1::ClusterSpec> for ClusterSpec {
             subnet_size: if subnet_size == 0 { default.subnet_size } else { subnet_size },
             data_path_port: if data_path_port == 0 { default.data_path_port } else { data_path_port },
             published_ports: published_ports(&s.published_ports)?,
+            adoption: s.adoption.map(TryInto::try_into).transpose()?,
             key_rotation: match s.key_rotation_ms {
                 0 => default.key_rotation,
                 ms => Duration::from_millis(ms),

@@ -90,6 +90,19 @@ pub mod service_spec {
         GlobalJob(super::GlobalJob),
     }
 }
+/// Stacks and ports that keep a behavior that they had in Docker Swarm. See docs/from-docker-swarm.md.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Adoption {
+    /// Stacks, and services that are in no stack. Their mounts of Docker's socket are replaced by the daemon's own.
+    #[prost(string, repeated, tag = "1")]
+    pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Published ports, such as `8080/tcp`, to which the hosts' firewalls apply as they did in Docker.
+    #[prost(string, repeated, tag = "2")]
+    pub ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Path of Docker's socket on the hosts.
+    #[prost(string, tag = "3")]
+    pub docker_socket: ::prost::alloc::string::String,
+}
 /// The times at which a job runs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobSchedule {
@@ -1506,6 +1519,9 @@ pub struct ClusterSpec {
     /// If false, `sender_level` counts as at most 5.
     #[prost(bool, tag = "1131")]
     pub knows_level_6: bool,
+    /// What was adopted from Docker Swarm. In an update, it is unchanged if absent, and removed if it has no stack and no port.
+    #[prost(message, optional, tag = "1390")]
+    pub adoption: ::core::option::Option<Adoption>,
     /// As in ServiceSpec.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
@@ -14898,6 +14914,43 @@ pub struct ReadLogsResponse {
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckFirewallRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub ports: ::prost::alloc::vec::Vec<CheckedPort>,
+    /// Subnets of the ingress network, in CIDR notation.
+    #[prost(string, repeated, tag = "2")]
+    pub ingress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckedPort {
+    /// Required.
+    #[prost(message, optional, tag = "1")]
+    pub port: ::core::option::Option<Port>,
+    /// Bridge to which Docker forwards the port. If empty, only the rules of `DOCKER-USER` that close the port are returned.
+    #[prost(string, tag = "2")]
+    pub docker_bridge: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckFirewallResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<FirewallChange>,
+}
+/// A rule that makes a port open or close for some clients.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FirewallChange {
+    /// Index of the port in the request.
+    #[prost(uint64, tag = "1")]
+    pub port: u64,
+    /// If true, the rule no longer closes the port. Otherwise it closes it now.
+    #[prost(bool, tag = "2")]
+    pub opens: bool,
+    #[prost(bool, tag = "3")]
+    pub is_ipv6: bool,
+    /// Position, chain and table of the rule.
+    #[prost(string, tag = "4")]
+    pub rule: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckOwnNetworksRequest {
     /// If empty, all networks are checked.
@@ -15108,12 +15161,30 @@ pub struct ImportOwnVolumeResponse {
     pub done: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureDirectoriesRequest {
+    /// Absolute paths.
+    #[prost(string, repeated, tag = "1")]
+    pub directories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureDirectoriesResponse {
+    /// Allocated bytes by path. Holes do not count, and a file with several links counts once.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    pub bytes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConnectDockerRequest {
     /// In the first request: absolute path of the socket, whose file name must be `docker.sock`.
     #[prost(string, tag = "1")]
     pub socket: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub data: ::prost::bytes::Bytes,
+    /// In the first request: fail unless Docker runs, because systemd would start it for the connection.
+    #[prost(bool, tag = "3")]
+    pub only_if_running: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConnectDockerResponse {
@@ -16958,6 +17029,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "ImportOwnVolume"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Returns the disk space that copies of directories of this node need.
+        pub async fn measure_directories(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MeasureDirectoriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureDirectoriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/MeasureDirectories",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "MeasureDirectories"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Opens a connection to the Docker daemon on this node's host. The first response is empty, and confirms the connection.
         pub async fn connect_docker(
             &mut self,
@@ -17744,6 +17840,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "CheckOwnNetworks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Finds the rules of the host's firewall that treat published ports differently than they did in Docker.
+        pub async fn check_firewall(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckFirewallRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckFirewallResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/CheckFirewall",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "CheckFirewall"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the images on this node.
         pub async fn list_own_images(
             &mut self,
@@ -18208,6 +18329,14 @@ pub mod node_api_server {
             tonic::Response<Self::ImportOwnVolumeStream>,
             tonic::Status,
         >;
+        /// Returns the disk space that copies of directories of this node need.
+        async fn measure_directories(
+            &self,
+            request: tonic::Request<super::MeasureDirectoriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureDirectoriesResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ConnectDocker method.
         type ConnectDockerStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ConnectDockerResponse, tonic::Status>,
@@ -18508,6 +18637,14 @@ pub mod node_api_server {
             request: tonic::Request<super::CheckOwnNetworksRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckOwnNetworksResponse>,
+            tonic::Status,
+        >;
+        /// Finds the rules of the host's firewall that treat published ports differently than they did in Docker.
+        async fn check_firewall(
+            &self,
+            request: tonic::Request<super::CheckFirewallRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckFirewallResponse>,
             tonic::Status,
         >;
         /// Lists the images on this node.
@@ -19547,6 +19684,51 @@ pub mod node_api_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/MeasureDirectories" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureDirectoriesSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::MeasureDirectoriesRequest>
+                    for MeasureDirectoriesSvc<T> {
+                        type Response = super::MeasureDirectoriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureDirectoriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::measure_directories(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureDirectoriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20965,6 +21147,51 @@ pub mod node_api_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.NodeApi/CheckFirewall" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckFirewallSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::CheckFirewallRequest>
+                    for CheckFirewallSvc<T> {
+                        type Response = super::CheckFirewallResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckFirewallRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::check_firewall(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckFirewallSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.NodeApi/ListOwnImages" => {
                     #[allow(non_camel_case_types)]
                     struct ListOwnImagesSvc<T: NodeApi>(pub Arc<T>);
@@ -21643,6 +21870,9 @@ pub struct SelfPart {
     /// As in ClusterSpec. Empty: `open`.
     #[prost(string, tag = "170")]
     pub published_ports: ::prost::alloc::string::String,
+    /// As `Adoption.ports`.
+    #[prost(string, repeated, tag = "1390")]
+    pub adopted_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, tag = "6")]
     pub key_epoch: u64,
     #[prost(string, repeated, tag = "7")]

@@ -249,6 +249,7 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Node.directories"),
     harmless(7, "Task.assigned_at_ms"),
     harmless(7, "Task.attempt_rejections"),
+    setting(7, "ClusterSpec.adoption"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

@@ -1,5 +1,6 @@
 //! `swarmctl stack deploy` and `stack rollback` with generated pairs of files. `STACK_SEEDS=N` runs N pairs, and `STACK_SEEDS=A..B` those seeds.
 
+mod adopted;
 mod export;
 mod file;
 mod repair;

@@ -3,6 +3,7 @@
 //! Docker needs IPVS for its virtual addresses, which not every kernel has. Clients therefore reach its tasks at host ports.
 
 mod dockerd;
+mod firewall;
 mod load;
 mod node_calls;
 

@@ -68,6 +68,8 @@ pub struct SelfPart {
     pub data_port: u16,
     /// See [`crate::cluster::ClusterSpec::published_ports`].
     pub published_ports: PublishedPorts,
+    /// See [`crate::cluster::adoption::Adoption::ports`].
+    pub adopted_ports: std::collections::BTreeSet<crate::cluster::adoption::AdoptedPort>,
     /// Key generation of the tunnel. The node creates a new key when it increases.
     pub key_epoch: u64,
     /// Public keys that the node may use, because all nodes that send to it have them.

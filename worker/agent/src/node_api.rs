@@ -272,6 +272,13 @@ impl NodeApiService for NodeApi {
         networks::check(self.executor.networks(), &r.get_ref().network_id).await.map(Response::new)
     }
 
+    async fn check_firewall(
+        &self,
+        r: Request<v1::CheckFirewallRequest>,
+    ) -> Result<Response<v1::CheckFirewallResponse>, Status> {
+        networks::check_firewall(self.executor.networks(), r.into_inner()).await.map(Response::new)
+    }
+
     async fn list_served_domains(
         &self,
         _: Request<v1::ListServedDomainsRequest>,
@@ -332,6 +339,12 @@ impl NodeApiService for NodeApi {
         request: Request<Streaming<v1::ImportOwnVolumeRequest>>,
     ) -> Result<Response<Self::ImportOwnVolumeStream>, Status> {
         Ok(Response::new(volume_import::run(Arc::clone(&self.executor), request.into_inner())))
+    }
+    async fn measure_directories(
+        &self,
+        request: Request<v1::MeasureDirectoriesRequest>,
+    ) -> Result<Response<v1::MeasureDirectoriesResponse>, Status> {
+        volume_import::measure(self.executor.as_ref(), request.into_inner()).await.map(Response::new)
     }
     async fn connect_docker(
         &self,

@@ -9,6 +9,7 @@ use swarm_proto::v1::{
 };
 use swarm_stack::plan::{Cluster, is_of};
 use swarm_types::data::DataObject;
+use swarm_types::defaults;
 use swarm_types::id::ServiceId;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
@@ -19,6 +20,7 @@ use swarm_types::volume::Volume;
 use tonic::Code;
 
 use crate::client::Client;
+use crate::command::swarm::settings;
 use crate::error::{Failure, Outcome};
 use crate::progress::settled;
 
@@ -34,7 +36,7 @@ pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {
         e.list_services(ListServicesRequest {}),
     )?;
     let data = secrets.into_inner().data.into_iter().chain(configs.into_inner().data);
-    Ok(Cluster {
+    let mut cluster = Cluster {
         networks: all::<_, Network>(networks.into_inner().networks)?,
         volumes: all::<_, Volume>(volumes.into_inner().volumes.into_iter().filter_map(|entry| entry.volume))?,
         data: all::<_, DataObject>(data.filter_map(|entry| entry.object))?,
@@ -42,7 +44,13 @@ pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {
             services.into_inner().services.into_iter().filter_map(|entry| entry.service),
         )?,
         ..Cluster::default()
-    })
+    };
+    // It concerns only services that have got the daemon's socket.
+    let mut mounts = cluster.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    if mounts.any(|mount| mount.source == defaults::SOCKET) {
+        cluster.adoption = settings::read(client).await?.adoption.unwrap_or_default();
+    }
+    Ok(cluster)
 }
 
 /// Reads the cluster like [`read`], and what has become of the last deploy of a stack. Also returns its services that are

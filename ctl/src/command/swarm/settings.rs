@@ -148,8 +148,14 @@ impl Settings {
     }
 }
 
+/// Returns the settings of the cluster.
+pub(in crate::command) async fn read(client: &Client) -> Outcome<ClusterSpec> {
+    let cluster = client.control().get_cluster(GetClusterRequest {}).await?.into_inner().cluster;
+    Ok(ClusterSpec::try_from(cluster.and_then(|cluster| cluster.spec).unwrap_or_default())?)
+}
+
 /// Changes the settings of the cluster.
-pub(super) async fn change(client: &Client, change: impl Fn(&mut ClusterSpec)) -> Outcome {
+pub(in crate::command) async fn change(client: &Client, change: impl Fn(&mut ClusterSpec)) -> Outcome {
     let request = |spec: Option<v1::ClusterSpec>| {
         let missing = Malformed { field: "cluster.spec".into(), problem: "missing".into() };
         let mut spec = ClusterSpec::try_from(spec.ok_or(missing)?)?;

@@ -3,7 +3,7 @@
 //! Reads:   networks, services, nodes.
 //! Writes:  [`TaskSpec::host_ports`](swarm_types::task::TaskSpec::host_ports) and
 //!          [`TaskSpec::gateway`](swarm_types::task::TaskSpec::gateway) of the given spec, ids of secrets and configs,
-//!          options of volumes; volumes that are not defined yet.
+//!          options of volumes, the socket of adopted stacks; volumes that are not defined yet.
 //! Never:   chooses a port or an address: the allocator does.
 //! Start:   [`admit`].
 
@@ -36,6 +36,9 @@ use crate::store::{Draft, Key, View};
 /// is no ingress network for the ports, a domain belongs to another service, or a standalone container has the service's
 /// name.
 pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -> Result<(), Denied> {
+    if let Some(adoption) = draft.cluster().and_then(|cluster| cluster.spec.adoption.as_ref()) {
+        adoption.apply(spec);
+    }
     outbound::choose(draft, id, spec);
     crate::job::cronjob::admit(draft, id, spec);
     super::port_source::admit(draft, id, spec)?;

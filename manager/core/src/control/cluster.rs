@@ -5,7 +5,7 @@
 //! Never:   generates keys or tokens: the caller passes them in.
 //! Start:   [`found`], [`join`].
 
-use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
+use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey, adoption};
 use swarm_types::container::{NODE_BRIDGE_LEVEL, log};
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::network::published_ports::PublishedPorts;
@@ -145,7 +145,13 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     spec.user_namespaces_required = spec.user_namespaces_required.or(cluster.spec.user_namespaces_required);
     spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
     spec.log_driver = spec.log_driver.or_else(|| cluster.spec.log_driver.clone());
+    spec.adoption = spec.adoption.or_else(|| cluster.spec.adoption.clone());
     valid::cluster(&spec)?;
+    spec.adoption.take_if(|adoption| adoption.is_empty());
+    let ports = |spec: &ClusterSpec| spec.adoption.clone().unwrap_or_default().ports;
+    if !ports(&spec).is_subset(&ports(&cluster.spec)) {
+        all_nodes_have(draft, adoption::LEVEL, "does not apply Docker's firewall rules to adopted ports")?;
+    }
     spec.log_driver.take_if(|driver| driver.name.is_empty());
     if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
         all_nodes_have(draft, log::LEVEL, "ignores the cluster's default log driver")?;

@@ -6,11 +6,11 @@
 //! Start:   [`warnings`].
 
 use swarm_types::container::{Mount, MountKind, api_scope};
-use swarm_types::defaults::{DOCKER_SOCKETS, VIEWER_SOCKET};
+use swarm_types::defaults::{DOCKER_SOCKETS, SOCKET, VIEWER_SOCKET};
 use swarm_types::service::ServiceSpec;
 
 /// Usual paths of the daemon's own socket, which serves the same API.
-const OWN_SOCKETS: [&str; 2] = ["/run/swarmd.sock", "/var/run/swarmd.sock"];
+const OWN_SOCKETS: [&str; 2] = [SOCKET, "/var/run/swarmd.sock"];
 
 /// Returns the warnings for a service that mounts a socket.
 pub(crate) fn warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 
 use swarm_proto::client::{NodeApi, node_api};
-use swarm_proto::v1::{ConnectDockerRequest, ImportOwnVolumeRequest};
+use swarm_proto::v1::{ConnectDockerRequest, ImportOwnVolumeRequest, MeasureDirectoriesRequest};
 use swarm_tests::hosts::{Hosts, until};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,7 +25,10 @@ fn an_admin_imports_a_directory_and_reaches_docker() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (admin, mut viewer) = (connect("").await, connect(".viewer").await);
         only_a_final_pass_replaces_the_volume(&h, admin.clone()).await;
+        the_space_of_a_copy_is_measured(h.scratch(), admin.clone()).await;
         only_the_socket_of_docker_is_reached(h.scratch(), admin).await;
+        let measured = viewer.measure_directories(MeasureDirectoriesRequest::default()).await;
+        assert_eq!(measured.unwrap_err().code(), Code::PermissionDenied);
         assert_eq!(
             viewer.connect_docker(tokio_stream::empty()).await.unwrap_err().code(),
             Code::PermissionDenied
@@ -80,10 +83,24 @@ async fn only_a_final_pass_replaces_the_volume(h: &Hosts, mut api: NodeApi) {
     });
 }
 
+async fn the_space_of_a_copy_is_measured(scratch: &Path, mut api: NodeApi) {
+    let directory = scratch.join("measured");
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::File::create(directory.join("sparse")).unwrap().set_len(1 << 30).unwrap();
+    std::fs::write(directory.join("file"), vec![7; 1 << 20]).unwrap();
+    std::fs::hard_link(directory.join("file"), directory.join("link")).unwrap();
+    let path = directory.display().to_string();
+    let measured =
+        api.measure_directories(MeasureDirectoriesRequest { directories: vec![path.clone()] }).await;
+    let bytes = measured.unwrap().into_inner().bytes[&path];
+    assert!((1 << 20..2 << 20).contains(&bytes), "{bytes}");
+}
+
 async fn only_the_socket_of_docker_is_reached(directory: &Path, mut api: NodeApi) {
     let request = |name: &str, data: &'static str| ConnectDockerRequest {
         socket: directory.join(name).display().to_string(),
         data: data.into(),
+        only_if_running: false,
     };
     let _other = UnixListener::bind(directory.join("other.sock")).unwrap();
     let refused = api.connect_docker(tokio_stream::iter([request("other.sock", "")])).await;

@@ -10,6 +10,7 @@ use futures::stream::{BoxStream, StreamExt};
 use swarm_types::domain::Domain;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::network::endpoint::Port;
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::node_network::NodeNetworks;
 use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
@@ -50,6 +51,10 @@ pub trait NetworkService: Send + Sync {
     /// Returns problems of the host's configuration, which are found only on request.
     fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Returns the rules of the host's firewall that treat ports differently than they did in Docker.
+    fn check_firewall(&self, _: FirewallCheck) -> BoxFuture<'_, Result<Vec<FirewallChange>, ExecError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
     /// Returns the MAC address of another machine in this node's subnet that has an address.
     fn probe_address(&self, _: IpAddr) -> BoxFuture<'_, Result<Option<String>, ExecError>> {

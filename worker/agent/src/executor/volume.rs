@@ -44,6 +44,10 @@ pub trait VolumeService: Send + Sync {
     fn directory_reader(&self, _directory: PathBuf, _start: VolumeStart) -> Box<dyn VolumeReader> {
         Box::new(NoVolumes)
     }
+    /// Returns the disk space in bytes that a copy of a directory of the host needs.
+    fn directory_size(&self, _directory: PathBuf) -> BoxFuture<'_, Result<u64, ExecError>> {
+        Box::pin(std::future::ready(Ok(0)))
+    }
     /// Prepares a copy from another node.
     fn writer(&self) -> Box<dyn VolumeWriter>;
     /// Reads all files of a volume, to compare it with a copy; `None` if there is none with this name.

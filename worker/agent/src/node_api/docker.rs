@@ -18,12 +18,16 @@ const SOCKET: &str = "docker.sock";
 pub(super) async fn connect(
     mut requests: Streaming<v1::ConnectDockerRequest>,
 ) -> Result<Answers<v1::ConnectDockerResponse>, Status> {
-    let socket = requests.message().await?.unwrap_or_default().socket;
+    let v1::ConnectDockerRequest { socket, only_if_running, .. } =
+        requests.message().await?.unwrap_or_default();
     let path = Path::new(&socket);
     if !path.is_absolute() || !path.ends_with(SOCKET) {
         return Err(Status::invalid_argument(format!(
             "socket: must be an absolute path that ends in {SOCKET}"
         )));
+    }
+    if only_if_running && !tokio::task::spawn_blocking(is_running).await.unwrap_or(false) {
+        return Err(Status::failed_precondition("Docker is not running"));
     }
     let connected = UnixStream::connect(path).await;
     let connected =
@@ -41,4 +45,9 @@ pub(super) async fn connect(
     };
     let responses = ReaderStream::with_capacity(from, swarm_proto::CHUNK_BYTES).map(response);
     Ok(stream::iter([Ok(v1::ConnectDockerResponse::default())]).chain(responses.take_until(feed)).boxed())
+}
+
+fn is_running() -> bool {
+    let mut processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.any(|process| std::fs::read(process.path().join("comm")).is_ok_and(|name| name == b"dockerd\n"))
 }

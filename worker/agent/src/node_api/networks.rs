@@ -38,3 +38,14 @@ pub(super) async fn check(
         problems: problems.iter().map(Into::into).collect(),
     })
 }
+
+/// Answers `NodeApi.CheckFirewall`.
+pub(super) async fn check_firewall(
+    networks: &dyn NetworkService,
+    request: v1::CheckFirewallRequest,
+) -> Result<v1::CheckFirewallResponse, Status> {
+    let check =
+        request.try_into().map_err(|e| Status::invalid_argument(format!("check the firewall: {e}")))?;
+    let changes = networks.check_firewall(check).await.map_err(status)?;
+    Ok(v1::CheckFirewallResponse { changes: changes.into_iter().map(Into::into).collect() })
+}

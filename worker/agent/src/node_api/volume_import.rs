@@ -50,6 +50,24 @@ pub(super) fn run(
     })
 }
 
+/// Answers `NodeApi.MeasureDirectories`.
+pub(super) async fn measure(
+    executor: &dyn Executor,
+    request: v1::MeasureDirectoriesRequest,
+) -> Result<v1::MeasureDirectoriesResponse, Status> {
+    let mut response = v1::MeasureDirectoriesResponse::default();
+    for directory in request.directories {
+        let bytes = executor.volumes().directory_size(absolute(&directory)?).await.map_err(status)?;
+        response.bytes.insert(directory, bytes);
+    }
+    Ok(response)
+}
+
+fn absolute(directory: &str) -> Result<PathBuf, Status> {
+    let path = Some(PathBuf::from(directory)).filter(|path| path.is_absolute());
+    path.ok_or_else(|| Status::invalid_argument("directory: must be an absolute path"))
+}
+
 struct Import {
     directory: PathBuf,
     reader: Box<dyn VolumeReader>,
@@ -59,10 +77,7 @@ struct Import {
 impl Import {
     fn open(executor: &dyn Executor, request: v1::ImportOwnVolumeRequest) -> Result<Import, Status> {
         let v1::ImportOwnVolumeRequest { name, directory, labels, generation, needs_reflinks, .. } = request;
-        let directory = PathBuf::from(directory);
-        if !directory.is_absolute() {
-            return Err(Status::invalid_argument("directory: must be an absolute path"));
-        }
+        let directory = absolute(&directory)?;
         let start = VolumeStart { name, labels, generation, needs_reflinks, ..VolumeStart::default() };
         let reader = executor.volumes().directory_reader(directory.clone(), start);
         Ok(Import { directory, reader, writer: executor.volumes().writer() })

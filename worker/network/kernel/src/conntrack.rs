@@ -26,6 +26,10 @@ const ID: u16 = 12;
 const ZONE: u16 = 18;
 const FILTER: u16 = 25;
 
+/// Status bits of an entry that NAT has changed.
+const SOURCE_CHANGED: u32 = 1 << 4;
+const DESTINATION_CHANGED: u32 = 1 << 5;
+
 /// Address families of requests and entries; `AF_UNSPEC` requests the entries of both.
 const BOTH: u8 = 0;
 const V4: u8 = 2;
@@ -177,7 +181,6 @@ pub(crate) fn forget_movable(socket: &mut Socket, addrs: &BTreeSet<IpAddr>) -> s
 
 /// Deletes the connections that DNAT sent to one of these subnets. Returns those whose clients may wait for data.
 pub(crate) fn forget_led(socket: &mut Socket, to: &[IpNet]) -> std::io::Result<Vec<Connection>> {
-    const DESTINATION_CHANGED: u32 = 1 << 5;
     let led = |body: &[u8]| {
         let (entry, source, status) = entry(body);
         let is_there = source.is_some_and(|source| to.iter().any(|net| net.contains(&source)));
@@ -188,19 +191,27 @@ pub(crate) fn forget_led(socket: &mut Socket, to: &[IpNet]) -> std::io::Result<V
     Ok(entries.iter().filter_map(Entry::connection).collect())
 }
 
-/// Deletes the entries of UDP packets to these ports that NAT did not change. Returns their number.
-pub(crate) fn flush_unforwarded(socket: &mut Socket, ports: &BTreeSet<u16>) -> std::io::Result<u64> {
-    let entries = socket.dump(GET, |w| w.fixed(&head(BOTH)), |body| unled(body, ports))?;
+/// Deletes the entries of UDP packets to these ports that do not lead to one of the `own` subnets: NAT did not change them, or
+/// another program has, such as Docker for its routing mesh. Returns their number.
+pub(crate) fn flush_unforwarded(
+    socket: &mut Socket,
+    ports: &BTreeSet<u16>,
+    own: &[IpNet],
+) -> std::io::Result<u64> {
+    let entries = socket.dump(GET, |w| w.fixed(&head(BOTH)), |body| unled(body, ports, own))?;
     delete(socket, &entries)
 }
 
-fn unled(body: &[u8], ports: &BTreeSet<u16>) -> Option<Entry> {
-    /// Status bits of an entry whose source or destination NAT has changed.
-    const CHANGED: u32 = 1 << 4 | 1 << 5;
-    let (entry, _, status) = entry(body);
+fn unled(body: &[u8], ports: &BTreeSet<u16>, own: &[IpNet]) -> Option<Entry> {
+    let (entry, source, status) = entry(body);
     let transport = find(&entry.original, 2)?;
     let port = u16::from_be_bytes(find(transport, 3)?.try_into().ok()?);
-    (entry.is_udp() && status & CHANGED == 0 && ports.contains(&port)).then_some(entry)
+    let is_stale = match status & DESTINATION_CHANGED != 0 {
+        true => source.is_some_and(|source| !own.iter().any(|net| net.contains(&source))),
+        // With another source, it is a container's flow to that port of another host.
+        false => status & SOURCE_CHANGED == 0,
+    };
+    (entry.is_udp() && is_stale && ports.contains(&port)).then_some(entry)
 }
 
 /// Deletes entries, except for those of closed connections, which the kernel replaces when the next one begins. Returns
@@ -310,7 +321,7 @@ mod tests {
         #[test]
         fn anything_can_be_read(body in proptest::collection::vec(any::<u8>(), 0..300)) {
             drop(read(&body, &BTreeSet::from([IpAddr::from([1, 2, 3, 4])])));
-            drop(unled(&body, &BTreeSet::from([53])));
+            drop(unled(&body, &BTreeSet::from([53]), &[]));
         }
     }
 

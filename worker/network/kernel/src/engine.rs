@@ -153,6 +153,7 @@ impl Engine {
         match command {
             Command::Apply(plan, reply) => drop(reply.send(self.apply(*plan))),
             Command::Check(place, reply) => drop(reply.send(self.check(place))),
+            Command::CheckFirewall(check, reply) => drop(reply.send(self.check_firewall(&check))),
             Command::Namespace(place, reply) => {
                 let file = self.netns(place).and_then(|netns| netns.file.try_clone());
                 drop(reply.send(file));
@@ -183,19 +184,22 @@ impl Engine {
         // A new port is closed in the transaction that publishes it.
         self.host_rules.setting = plan.published_ports;
         self.host_rules.serves_domains = plan.serves_domains;
+        let returned = &self.host_rules.adopted - &plan.adopted_ports;
+        let had_adopted = !std::mem::replace(&mut self.host_rules.adopted, plan.adopted_ports).is_empty();
         self.plan_host_rules(false);
         let spent = |namespaces: &OpenNamespaces| {
             namespaces.values().map(|r| r.route.spent() + r.nft.spent()).sum::<Duration>()
         };
         let before = spent(&self.namespaces);
         self.work();
-        self.renew(&host_before);
+        self.renew(&host_before, &returned);
         self.part(&host_before);
         let in_kernel = spent(&self.namespaces).saturating_sub(before);
         self.remove_namespaces();
         // A firewall of another program may block the first container.
         let now = self.plan.get(&Place::Host).map(|host| probe::forwarding(host));
-        if first || now != Some(probe::forwarding(&host_before)) {
+        let has_adopted = !self.host_rules.adopted.is_empty();
+        if first || now != Some(probe::forwarding(&host_before)) || has_adopted != had_adopted {
             self.look_around();
         }
         Applied { problems: self.publish(), in_kernel }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
 use swarm_sys::netlink::Socket;
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::{NetworkDifference, NetworkProblem};
 use swarm_worker_network_plan::kernel::{Place, Plan};
 use tokio::sync::{oneshot, watch};
@@ -133,6 +134,17 @@ impl Kernel {
         let (reply, answer) = oneshot::channel();
         self.handle.send(Command::Check(place, reply))?;
         answer.await.map_err(|_| KernelError::Stopped)?
+    }
+
+    /// Returns the rules of the host's firewall that treat ports differently than they did in Docker.
+    ///
+    /// # Errors
+    /// The rules cannot be read, or the thread has ended.
+    pub async fn check_firewall(&self, check: FirewallCheck) -> Result<Vec<FirewallChange>, KernelError> {
+        let (reply, answer) = oneshot::channel();
+        self.handle.send(Command::CheckFirewall(check, reply))?;
+        let changes = answer.await.map_err(|_| KernelError::Stopped)?;
+        changes.map_err(|e| KernelError::Query("read the host's firewall rules".into(), e))
     }
 
     /// Returns the current problems, sorted by subject: failed changes, full tables of connections, other firewalls that

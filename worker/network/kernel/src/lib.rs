@@ -10,7 +10,6 @@
 mod check;
 mod conntrack;
 mod describe;
-mod docker_user;
 mod engine;
 mod feature;
 pub mod floating;
@@ -32,9 +31,9 @@ mod tap;
 mod thread;
 mod tickle;
 
-pub use docker_user::provide_docker_user;
 pub use feature::missing_features;
 pub use kernel::{Applied, Connections, Difference, Kernel, KernelError, Settings};
 pub use listeners::{all_listeners, listeners};
 pub use namespace::{NewNamespace, addresses};
+pub use probe::provide_docker_user;
 pub use tap::Tap;

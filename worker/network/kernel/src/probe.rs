@@ -8,6 +8,8 @@
 
 mod accept;
 mod closed;
+mod comparison;
+mod docker_user;
 mod domain_port;
 mod host_rules;
 mod input_match;
@@ -40,6 +42,8 @@ use crate::nft::number::{NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6, ct, message, 
 use crate::nft::wire::head;
 use crate::nft::{LowExpression, LowRule, LowTable, LowTables, dump};
 use accept::{Accept, Accepts};
+pub(crate) use comparison::compare;
+pub use docker_user::provide_docker_user;
 pub(crate) use host_rules::HostRules;
 use packet::Packet;
 pub(crate) use question::forwarding;
@@ -59,6 +63,7 @@ const DEVICES: &str = "sw-";
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     inputs: Option<(u32, Vec<Question>)>,
+    has_adopted: bool,
     problems: Vec<NetworkProblem>,
 }
 
@@ -66,20 +71,23 @@ pub(crate) struct Memory {
 /// the problems that remain.
 ///
 /// `vxlans`: local addresses of this node's VXLAN devices, and the UDP ports that they use. `port`: UDP port of
-/// the VXLAN packets that come out of the tunnel.
+/// the VXLAN packets that come out of the tunnel. `has_adopted`: see [`docker_user::respect`].
 pub(crate) fn firewall(
     memory: &mut Memory,
     netns: &mut Netns,
     home: &fs::File,
     vxlans: &BTreeSet<(IpAddr, u16)>,
     port: u16,
+    has_adopted: bool,
 ) -> io::Result<Vec<NetworkProblem>> {
     let inputs = (dump::generation(&mut netns.nft)?, questions(netns, vxlans, port)?);
     // The kernel removes the table of an ended owner without a new generation: check again while there are problems.
-    if memory.inputs.as_ref() != Some(&inputs) || !memory.problems.is_empty() {
+    let is_same = memory.inputs.as_ref() == Some(&inputs) && memory.has_adopted == has_adopted;
+    if !is_same || !memory.problems.is_empty() {
         let (mut tables, mut generation) = others(netns)?;
         let found = take(&mut tables);
-        memory.problems = Vec::new();
+        docker_user::respect(&mut tables, has_adopted);
+        (memory.has_adopted, memory.problems) = (has_adopted, Vec::new());
         for judged in judge(&tables, inputs.1.clone()) {
             memory.problems.extend(put_right(netns, &found, judged, &mut generation));
         }
@@ -104,10 +112,10 @@ pub(crate) fn firewall(
 /// Reads the tables of other programs that have a chain for incoming or forwarded packets.
 fn others(netns: &mut Netns) -> Result<(LowTables, u32), Refusal> {
     let read = |body: &[u8]| {
-        let (family, (table, _, hook)) = (*body.first()?, dump::chain(body)?);
+        let (family, (table, name, hook)) = (*body.first()?, dump::chain(body)?);
         let is_ip = [NFPROTO_INET, NFPROTO_IPV4, NFPROTO_IPV6].contains(&family);
         let is_relevant = hook.is_some_and(|hook| [PREROUTING, INPUT, FORWARD].contains(&hook.point));
-        (is_ip && is_relevant).then_some(table)
+        (is_ip && (is_relevant || name == docker_user::CHAIN)).then_some(table)
     };
     let chains = netns.nft.dump(message::GET_CHAIN, |w| w.fixed(&head(0, 0)), read)?;
     let names: BTreeSet<String> = chains.into_iter().filter(|name| !netns.is_our_table(name)).collect();

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{Place, Plan};
 use tokio::sync::{oneshot, watch};
@@ -20,6 +21,7 @@ use crate::namespace::{Folder, OWN, look};
 pub(crate) enum Command {
     Apply(Box<Plan>, oneshot::Sender<Applied>),
     Check(Option<Place>, oneshot::Sender<Result<Vec<Difference>, KernelError>>),
+    CheckFirewall(FirewallCheck, oneshot::Sender<io::Result<Vec<FirewallChange>>>),
     Namespace(Place, oneshot::Sender<io::Result<File>>),
     Count(Place, IpAddr, oneshot::Sender<io::Result<Connections>>),
 }

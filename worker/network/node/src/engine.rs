@@ -291,6 +291,7 @@ impl Engine {
                 waiting.push(Waiting::Kept(gone, done));
             }
             Command::Check(network, done) => waiting.push(Waiting::Check(network, done)),
+            Command::CheckFirewall(check, done) => waiting.push(Waiting::CheckFirewall(check, done)),
             Command::StartRelays(id, service, done) => waiting.push(Waiting::StartRelays(id, service, done)),
             Command::Connect(container, done) => self.connect(container, done),
             Command::Disconnect(network, container, done) => match self.disconnect(&network, &container) {
@@ -320,7 +321,9 @@ impl Engine {
     /// Makes a pass if these commands need one. Most passes of a large cluster only follow the tasks of other nodes, and
     /// do without reading the host again.
     async fn pass_for(&mut self, waiting: &[Waiting]) {
-        let is_query = |w: &Waiting| matches!(w, Waiting::Check(..) | Waiting::StartRelays(..));
+        let is_query = |w: &Waiting| {
+            matches!(w, Waiting::Check(..) | Waiting::CheckFirewall(..) | Waiting::StartRelays(..))
+        };
         if waiting.iter().all(is_query) {
             return;
         }
@@ -407,6 +410,7 @@ impl Engine {
 
     async fn apply(&mut self) {
         self.plan.published_ports = self.set.own.as_ref().map(|own| own.published_ports).unwrap_or_default();
+        self.plan.adopted_ports = self.set.own.iter().flat_map(|own| &own.adopted_ports).copied().collect();
         self.plan.serves_domains = https::is_needed(&self.set);
         let applied = self.kernel.apply(self.plan.clone()).await;
         self.reachability.update(&self.received_set, &self.plan);

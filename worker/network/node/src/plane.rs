@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_types::domain::Domain;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::node_network::{NodeNetworks, bridge};
 use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
@@ -170,6 +171,10 @@ impl NetworkService for DataPlane {
 
     fn check(&self, network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>> {
         Box::pin(async move { self.run(|reply| Command::Check(network, reply)).await? })
+    }
+
+    fn check_firewall(&self, check: FirewallCheck) -> BoxFuture<'_, Result<Vec<FirewallChange>, ExecError>> {
+        Box::pin(async move { self.run(|reply| Command::CheckFirewall(check, reply)).await? })
     }
 
     fn host_problems(&self) -> BoxFuture<'_, Vec<NetworkProblem>> {

@@ -119,6 +119,8 @@ pub enum Statement {
     SetOriginalZone(Vec<Field>, String),
     /// Sets the destination MAC address to the value that the map has for the fields (`ether daddr set`).
     SetEtherDestination(Vec<Field>, String),
+    /// Overwrites a port in the packet with the value of a field. Neither checksums nor the connection change.
+    SetPort { port: Field, from: Field },
     /// Counts packets and bytes.
     Counter,
     /// Refuses the packet (`reject`): a reset for TCP, else port unreachable.
@@ -172,6 +174,10 @@ pub enum Field {
     CtStatus,
     /// `ct direction`: original 0, reply 1.
     CtDirection,
+    /// Port to which the client has connected (`ct original proto-dst`).
+    CtPublishedPort,
+    /// Port that the translation has made of it (`ct reply proto-src`).
+    CtTargetPort,
     CtMark,
     Mark,
     /// `fib daddr type`; local is 2.

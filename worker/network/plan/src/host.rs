@@ -68,6 +68,7 @@ impl Host<'_> {
             ns.tables.push(self.table(version, entry, held));
         }
         super::port_source::restrict(&mut ns.tables, held, self.ground);
+        super::adopted_port::show_published(&mut ns.tables, held, self.ground);
         ns
     }
 

@@ -24,6 +24,7 @@ mod sandbox;
 pub mod task;
 
 pub mod address;
+mod adopted_port;
 pub mod fit;
 pub mod listening;
 mod members;

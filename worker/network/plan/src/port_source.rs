@@ -4,7 +4,7 @@
 //! packet, so a shorter list also holds for connections that exist. The host's own programs are always admitted, and
 //! with them the node's proxy for IPv6, whose clients the rules of IPv6 have checked.
 //!
-//! Reads:   the service that holds each port, the listening sockets of the host's programs.
+//! Reads:   the service that holds each port, the listening sockets of the host's programs, the adopted ports.
 //! Writes:  chains and maps in the host's tables; none if no port has sources.
 //! Never:   drops packets for a program of the host that keeps its port.
 //! Start:   [`restrict`].
@@ -16,6 +16,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::address::{self, INGRESS, Version};
+use super::adopted_port::is_of_mesh;
 use super::firewall::{
     Chain, ChainKind, Compare, Field, HookPoint, Map, MapElements, Rule, Statement, Table, Value, Verdict,
 };
@@ -34,7 +35,7 @@ type Verdicts = BTreeMap<Vec<Value>, Verdict>;
 pub(crate) fn restrict(tables: &mut [Table], held: &Held<'_>, ground: &Underlay) {
     for version in Version::BOTH {
         let Some(table) = tables.iter_mut().find(|table| table.family == version.family()) else { continue };
-        let checks = add_checks(table, version, held);
+        let checks = add_checks(table, version, held, ground);
         if !checks.is_empty() {
             add_own_maps(table, version, &checks, ground);
             let has_others = add_far_maps(table, &checks);
@@ -45,11 +46,19 @@ pub(crate) fn restrict(tables: &mut [Table], held: &Held<'_>, ground: &Underlay)
 }
 
 /// Adds one chain for each list of sources. Returns the verdict that leads there for each port with sources.
-fn add_checks(table: &mut Table, version: Version, held: &Held<'_>) -> BTreeMap<PortKey, Verdict> {
+fn add_checks(
+    table: &mut Table,
+    version: Version,
+    held: &Held<'_>,
+    ground: &Underlay,
+) -> BTreeMap<PortKey, Verdict> {
     let mut names: BTreeMap<&[IpNet], String> = BTreeMap::new();
     let mut checks = BTreeMap::new();
     for (key, claim) in held {
-        let Some(nets) = claim.sources.as_deref().filter(|_| key.has(version)) else { continue };
+        // Docker's mesh has no IPv6, so no rule of the host was written for it. An IPv6 address or source is the user's choice.
+        let is_closed = version == Version::V6 && key.host_ip.is_none() && is_of_mesh(key, claim, ground);
+        let sources = claim.sources.as_deref().or(is_closed.then_some(&[]));
+        let Some(nets) = sources.filter(|_| key.has(version)) else { continue };
         let name = names.entry(nets).or_insert_with(|| key.chain().replacen("p_", "f_", 1));
         checks.insert(*key, Verdict::Goto(name.clone()));
     }

@@ -30,6 +30,8 @@ pub struct World {
     pub tasks: BTreeMap<TaskId, (u16, LocalTask)>,
     /// UDP port of VXLAN.
     pub data_port: u16,
+    /// Ports that came from Docker.
+    pub adopted_ports: std::collections::BTreeSet<swarm_types::cluster::adoption::AdoptedPort>,
 }
 
 /// Parses an address.
@@ -154,6 +156,7 @@ impl World {
             addr: Some(own.addr),
             entry: own.entry.clone(),
             data_port: self.data_port,
+            adopted_ports: self.adopted_ports.clone(),
             ..SelfPart::default()
         };
         let peers = self.nodes.values().filter(|peer| peer.index != index);

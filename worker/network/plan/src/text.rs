@@ -287,6 +287,7 @@ impl Display for Statement {
             Statement::SetEtherDestination(key, map) => {
                 write!(f, "ether daddr set {} map @{map}", joined(key))
             }
+            Statement::SetPort { port, from } => write!(f, "{} set {}", port.word(), from.word()),
             Statement::Counter => f.write_str("counter"),
             Statement::Reject => f.write_str("reject"),
         }

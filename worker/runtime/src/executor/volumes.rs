@@ -355,6 +355,9 @@ impl VolumeService for NodeVolumes {
     fn directory_reader(&self, directory: PathBuf, start: VolumeStart) -> Box<dyn VolumeReader> {
         Box::new(import::DirectoryReader::new(self.store.clone(), directory, start))
     }
+    fn directory_size(&self, directory: PathBuf) -> BoxFuture<'_, Result<u64, ExecError>> {
+        Box::pin(copy::blocking(move || Ok(crate::walk::size(&directory))))
+    }
     fn writer(&self) -> Box<dyn VolumeWriter> {
         Box::new(Writer::new(self.clone()))
     }

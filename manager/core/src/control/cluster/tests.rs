@@ -79,6 +79,25 @@ fn ports_are_closed_only_when_all_nodes_can_do_it() {
 }
 
 #[test]
+fn adopted_ports_need_new_nodes_and_outlast_other_updates() {
+    let mut draft = founded();
+    let set = |draft: &mut Draft, adoption| {
+        let cluster = draft.cluster().unwrap().clone();
+        update(draft, cluster.meta.version, ClusterSpec { adoption, ..cluster.spec.clone() })?;
+        Ok::<_, Denied>(draft.cluster().unwrap().spec.adoption.clone())
+    };
+    let with =
+        |port: &str| Some(adoption::Adoption { ports: [port.parse().unwrap()].into(), ..Default::default() });
+    assert_eq!(set(&mut draft, with("8081")), Ok(with("8081")));
+    let mut old = swarm_types::testing::node("w1");
+    (old.description.container_level, old.description.engine_version) = (6, "0.5.0".into());
+    draft.put_node(old);
+    assert_eq!(set(&mut draft, None), Ok(with("8081")), "released clients lack the field");
+    assert!(set(&mut draft, with("8082")).unwrap_err().to_string().starts_with("node w1 runs swarmd 0.5.0"));
+    assert_eq!(set(&mut draft, Some(adoption::Adoption::default())), Ok(None));
+}
+
+#[test]
 fn one_token_is_rotated() {
     let mut draft = founded();
     rotate_tokens(&mut draft, Some("w2".into()), None).unwrap();

@@ -163,6 +163,10 @@ fn settings(fields: &mut Fields, spec: &ClusterSpec) {
     fields.show("default-addr-pool-mask-length", spec.subnet_size);
     fields.show("data-path-port", spec.data_path_port);
     fields.show("published-ports", spec.published_ports.as_str());
+    if let Some(adoption) = &spec.adoption {
+        fields.list("adopted-stacks", adoption.stacks.iter());
+        fields.list("adopted-port", adoption.ports.iter());
+    }
     fields.show("key-rotation", duration::format(spec.key_rotation));
     fields.list("trust-proxy", spec.trusted_proxies.iter());
     fields.show("autolock", spec.autolock);

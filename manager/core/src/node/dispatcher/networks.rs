@@ -286,6 +286,7 @@ impl Networks {
             certificates: self.certificates.clone(),
             data_port: cluster.spec.data_path_port,
             published_ports: cluster.spec.published_ports,
+            adopted_ports: cluster.spec.adoption.iter().flat_map(|one| &one.ports).copied().collect(),
             mtu: self.topology.mtu,
             key_epoch: cluster.key_epoch,
             keys: self.keys.get(id).map(|keys| keys.confirmed.clone()).unwrap_or_default(),

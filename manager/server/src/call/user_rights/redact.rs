@@ -263,7 +263,8 @@ mod tests {
         ListNodes GetNode GetBalance ListNetworks ListAlerts GetReasons ListMiddlewares CheckNetworks CheckDomain \
         ListVerdicts PreviewNodeLoss ListAddresses \
         PreviewNodeLeave GetBackupTarget ListVolumeBackups ListVolumeSnapshots Info ListOwnImages ListChangedFiles ReadLog \
-        ReadLogs ReadRequests GetUsage GetUsageHistory GetImage GetDiskUsage GetMachineState CheckOwnNetworks WaitContainer";
+        ReadLogs ReadRequests GetUsage GetUsageHistory GetImage GetDiskUsage GetMachineState CheckOwnNetworks \
+        CheckFirewall WaitContainer";
 
     #[test]
     fn every_call_of_viewers_has_a_rule_or_needs_none() {

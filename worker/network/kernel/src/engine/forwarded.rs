@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
+use swarm_types::cluster::adoption::AdoptedPort;
+use swarm_types::network::endpoint::Protocol;
 use swarm_worker_network_plan::address::INGRESS;
 use swarm_worker_network_plan::kernel::{Namespace, Place, Route, RouteTarget};
 use swarm_worker_network_plan::port::forwarded_udp;
@@ -13,13 +15,16 @@ use crate::namespace::enter;
 use crate::{conntrack, tickle};
 
 impl Engine {
-    /// Deletes the connection entries of UDP ports that are forwarded to tasks from now on: the kernel would
-    /// otherwise deliver packets from the same client port as before, to a port without a listener.
-    pub(super) fn renew(&mut self, before: &Namespace) {
-        let forwarded = self.plan.get(&Place::Host).map(|host| forwarded_udp(host)).unwrap_or_default();
-        let new: BTreeSet<u16> = forwarded.difference(&forwarded_udp(before)).copied().collect();
+    /// Deletes the connection entries of UDP ports that are forwarded to tasks from now on, or were `returned` to Docker: the
+    /// kernel would otherwise deliver packets from the same client port as before, where no program reads them.
+    pub(super) fn renew(&mut self, before: &Namespace, returned: &BTreeSet<AdoptedPort>) {
+        let Some(plan) = self.plan.get(&Place::Host) else { return };
+        let mut new: BTreeSet<u16> =
+            forwarded_udp(plan).difference(&forwarded_udp(before)).copied().collect();
+        new.extend(returned.iter().filter(|port| port.protocol == Protocol::Udp).map(|port| port.number));
         let Some(host) = self.namespaces.get_mut(&Place::Host).filter(|_| !new.is_empty()) else { return };
-        if let Err(error) = conntrack::flush_unforwarded(&mut host.nft, &new) {
+        let own: Vec<IpNet> = plan.routes.iter().map(|route| route.to).collect();
+        if let Err(error) = conntrack::flush_unforwarded(&mut host.nft, &new, &own) {
             warn!(%error, "cannot delete old UDP connections of published ports, clients may get no response");
         }
     }

@@ -1,10 +1,12 @@
 //! Detects what other programs change on this node's networks: by notifications of the kernel, and by polling.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::time::{Duration, Instant};
 
 use nix::sys::epoll::{EpollEvent, EpollTimeout};
 use swarm_types::defaults::DATA_PATH_PORT;
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{LinkKind, Place};
 use tracing::warn;
@@ -50,6 +52,12 @@ impl Engine {
             }
         }
         self.publish();
+    }
+
+    /// Compares the effect of the host's rules on ports with that which they have in Docker.
+    pub(super) fn check_firewall(&mut self, check: &FirewallCheck) -> io::Result<Vec<FirewallChange>> {
+        let host = self.namespaces.get_mut(&Place::Host).ok_or(io::ErrorKind::NotFound)?;
+        probe::compare(host, &self.home, &self.host_rules, check)
     }
 
     /// Returns the tokens of the sockets that have notifications; none if that is not known.
@@ -106,7 +114,8 @@ impl Engine {
         let vxlans: BTreeSet<_> = vxlans.collect();
         let port = vxlans.iter().map(|(_, port)| *port).max().unwrap_or(DATA_PATH_PORT);
         if let Some(host) = self.namespaces.get_mut(&Place::Host) {
-            match probe::firewall(&mut self.firewalls, host, &self.home, &vxlans, port) {
+            let has_adopted = !self.host_rules.adopted.is_empty();
+            match probe::firewall(&mut self.firewalls, host, &self.home, &vxlans, port, has_adopted) {
                 Ok(found) => self.general.extend(found),
                 Err(err) => warn!(error = %err, "cannot check if firewalls of this node block containers"),
             }

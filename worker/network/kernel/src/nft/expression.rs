@@ -66,6 +66,15 @@ pub(crate) fn ct(key: u32, to: Register) -> LowExpression {
     })
 }
 
+/// Loads a `ct` key of one direction; 0 is the original one.
+pub(crate) fn ct_of(key: u32, direction: u8, to: Register) -> LowExpression {
+    make("ct", |w| {
+        w.be32(1, to.number());
+        w.be32(2, key);
+        w.u8(3, direction);
+    })
+}
+
 /// Sets a `ct` key; `direction` 0 is the original one.
 pub(crate) fn ct_set(key: u32, from: Register, direction: Option<u8>) -> LowExpression {
     make("ct", |w| {

@@ -31,13 +31,15 @@ pub(crate) struct Shape {
 enum Source {
     Meta(u32),
     Ct(u32),
+    /// A key of the connection in one direction.
+    CtOf(u32, u8),
     Payload(Header, u32),
     /// Kind of the result.
     Fib(u32),
 }
 
 pub(crate) fn shape(field: Field) -> Shape {
-    use Source::{Ct, Fib, Meta, Payload};
+    use Source::{Ct, CtOf, Fib, Meta, Payload};
     let (bytes, kind, native, source) = match field {
         Field::Iifname => (NAME_BYTES, kind::NAME, true, Meta(meta::IIFNAME)),
         Field::Oifname => (NAME_BYTES, kind::NAME, true, Meta(meta::OIFNAME)),
@@ -52,6 +54,8 @@ pub(crate) fn shape(field: Field) -> Shape {
         Field::CtState => (4, kind::CT_STATE, true, Ct(ct::STATE)),
         Field::CtStatus => (4, kind::CT_STATUS, true, Ct(ct::STATUS)),
         Field::CtDirection => (1, kind::CT_DIRECTION, true, Ct(ct::DIRECTION)),
+        Field::CtPublishedPort => (2, kind::PORT, false, CtOf(ct::DESTINATION_PORT, 0)),
+        Field::CtTargetPort => (2, kind::PORT, false, CtOf(ct::SOURCE_PORT, 1)),
         Field::CtMark => (4, kind::MARK, true, Ct(ct::MARK)),
         Field::Mark => (4, kind::MARK, true, Meta(meta::MARK)),
         Field::FibDestinationType => (4, kind::FIB_TYPE, true, Fib(fib::TYPE)),
@@ -79,7 +83,17 @@ pub(crate) fn load_start(shape: &Shape, bytes: usize, to: Register) -> Option<Lo
         _ if bytes != shape.bytes => None,
         Source::Meta(key) => Some(expr::meta(key, to)),
         Source::Ct(key) => Some(expr::ct(key, to)),
+        Source::CtOf(key, direction) => Some(expr::ct_of(key, direction, to)),
         Source::Fib(answer) => Some(expr::fib_destination(answer, to)),
+    }
+}
+
+/// Writes a register into a field of the packet.
+pub(crate) fn store(field: Field, from: Register) -> Result<LowExpression, Unfit> {
+    let shape = shape(field);
+    match (shape.source, u32::try_from(shape.bytes)) {
+        (Source::Payload(header, offset), Ok(length)) => Ok(expr::payload_set(header, offset, length, from)),
+        _ => Err(Unfit(format!("{field:?} is not a part of the packet"))),
     }
 }
 

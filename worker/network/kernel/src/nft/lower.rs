@@ -277,6 +277,10 @@ impl Known {
                 self.load_from(fields, map)?;
                 self.push(expr::payload_set(Header::Link, 0, 6, first));
             }
+            Statement::SetPort { port, from } => {
+                self.load(&[*from])?;
+                self.push(field::store(*port, first)?);
+            }
             Statement::Counter => self.push(expr::counter()),
             Statement::Reject => self.reject()?,
         }

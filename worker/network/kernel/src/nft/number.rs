@@ -73,6 +73,8 @@ pub(crate) mod ct {
     pub(crate) const DIRECTION: u32 = 1;
     pub(crate) const STATUS: u32 = 2;
     pub(crate) const MARK: u32 = 3;
+    pub(crate) const SOURCE_PORT: u32 = 11;
+    pub(crate) const DESTINATION_PORT: u32 = 12;
     pub(crate) const ZONE: u32 = 17;
 }
 

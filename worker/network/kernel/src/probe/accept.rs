@@ -39,7 +39,7 @@ impl Accept {
         matches!(self, Accept::Tunnel(_))
     }
 
-    fn rule(self) -> LowRule {
+    pub(super) fn rule(self) -> LowRule {
         let device = |key, name: &[u8]| {
             vec![expr::meta(key, Register::FIRST), expr::cmp(Register::FIRST, Comparison::Equal, name)]
         };

@@ -1,7 +1,7 @@
 //! Decides for which clients the rules of the host close a published port: those whose connections a program of the
 //! host would not get at that port.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::input_rule::{Action, InputChain, InputRule, Key, is_default};
@@ -19,6 +19,8 @@ pub(super) struct Connection<'a> {
     pub(super) device: Option<&'a Device>,
     /// Address of the host; none: one that no rule names.
     pub(super) address: Option<IpAddr>,
+    /// Device to which it is forwarded, and behind which `address` is; none: it is for the host.
+    pub(super) output: Option<&'a Device>,
 }
 
 impl Connection<'_> {
@@ -41,6 +43,8 @@ impl Connection<'_> {
             Key::Port => Some(number(&self.port.to_be_bytes())),
             Key::DeviceName => self.device.map(|device| number(device.name.as_bytes())),
             Key::DeviceIndex => self.device.map(|device| number(&device.index.to_ne_bytes())),
+            Key::OutputName => self.output.map(|device| number(device.name.as_bytes())),
+            Key::OutputIndex => self.output.map(|device| number(&device.index.to_ne_bytes())),
         }
     }
 }
@@ -52,6 +56,8 @@ pub(super) struct Closed {
     pub(super) sources: Ranges,
     /// Chains that drop them.
     pub(super) chains: BTreeSet<String>,
+    /// Rules and policies that drop them, each with its clients.
+    pub(super) rules: BTreeMap<String, Ranges>,
     /// Rules that cannot be evaluated, and might change `sources`. They are skipped.
     pub(super) unknown: BTreeSet<String>,
 }
@@ -64,7 +70,7 @@ pub(super) fn closed(inputs: &[InputChain], connection: Connection<'_>, with_def
         let mut walk = Walk::new(input, connection, with_defaults);
         let undecided = walk.chain(&input.name, Ranges::all(), false, 0);
         if with_defaults && input.drops_by_default {
-            walk.close(&input.name, &undecided);
+            walk.close(&input.name, None, &undecided);
         }
         for Skipped { rule, closes, opens } in walk.skipped {
             if !closes.without(&walk.sources).is_empty() || !opens.intersection(&walk.sources).is_empty() {
@@ -73,6 +79,7 @@ pub(super) fn closed(inputs: &[InputChain], connection: Connection<'_>, with_def
         }
         all.sources = Ranges::union([&all.sources, &walk.sources]);
         all.chains.extend(walk.chains);
+        all.rules.extend(walk.rules);
     }
     all
 }
@@ -91,23 +98,28 @@ struct Walk<'a> {
     with_defaults: bool,
     sources: Ranges,
     chains: BTreeSet<String>,
+    rules: BTreeMap<String, Ranges>,
     skipped: Vec<Skipped>,
 }
 
 impl<'a> Walk<'a> {
     fn new(input: &'a InputChain, connection: Connection<'a>, with_defaults: bool) -> Self {
-        let (sources, chains, skipped) = Default::default();
-        Self { input, connection, with_defaults, sources, chains, skipped }
+        let (sources, chains, rules, skipped) = Default::default();
+        Self { input, connection, with_defaults, sources, chains, rules, skipped }
     }
 
     fn place(&self, chain: &str) -> String {
         format!("chain {chain} of table {}", self.input.table)
     }
 
-    fn close(&mut self, chain: &str, clients: &Ranges) {
+    /// `position`: that of the rule; none: the chain's policy.
+    fn close(&mut self, chain: &str, position: Option<usize>, clients: &Ranges) {
         if !clients.is_empty() {
             self.sources = Ranges::union([&self.sources, clients]);
             self.chains.insert(self.place(chain));
+            let which = position.map_or_else(|| "the policy".to_owned(), |number| format!("rule {number}"));
+            let of_rule = self.rules.entry(format!("{which} of {}", self.place(chain))).or_default();
+            *of_rule = Ranges::union([&*of_rule, clients]);
         }
     }
 
@@ -153,7 +165,7 @@ impl<'a> Walk<'a> {
         match &rule.action {
             Action::Accept => (clients, none),
             Action::Drop if is_specific || self.with_defaults => {
-                self.close(chain, &clients);
+                self.close(chain, Some(rule.position), &clients);
                 (clients, none)
             }
             // A rule for the port may follow the default.

@@ -52,7 +52,12 @@ fn is_closed_by_default(input: &InputChain, port: u16, addresses: &[IpAddr], hos
         with_defaults.sources.is_all() && with_defaults.unknown.is_empty() && !explicitly.sources.is_all()
     };
     let by = |device| {
-        addresses.iter().map(move |to| Connection { port, device: Some(device), address: Some(*to) })
+        addresses.iter().map(move |to| Connection {
+            port,
+            device: Some(device),
+            address: Some(*to),
+            output: None,
+        })
     };
     !addresses.is_empty() && host.devices.iter().flat_map(by).all(is_closed)
 }

@@ -7,19 +7,22 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use swarm_types::cluster::adoption::AdoptedPort;
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::network::rule_name::HOST_TABLE;
 use swarm_types::network::set::NetworkProblem;
+use swarm_worker_network_plan::address::protocol_number;
 use swarm_worker_network_plan::firewall::{
     Compare, Family, Field, MapElements, Rule, Statement, Table, Value, Verdict,
 };
 use swarm_worker_network_plan::kernel::Namespace;
 use tracing::info;
 
+use super::docker_user::Uncalled;
 use super::input_rule::is_input;
 use super::packet::Device;
 use super::port_table::{Host, Port, TABLE, decide};
-use super::{DEVICES, domain_port, legacy_table, others, problem};
+use super::{DEVICES, domain_port, forwarding, legacy_table, others, problem};
 use crate::namespace::enter;
 use crate::netns::{Netns, is_link_local};
 use crate::nft::LowTables;
@@ -33,6 +36,7 @@ const PAUSE_FACTOR: u32 = 200;
 pub(crate) struct HostRules {
     pub(crate) setting: PublishedPorts,
     pub(crate) serves_domains: bool,
+    pub(crate) adopted: BTreeSet<AdoptedPort>,
     /// True until the rules may have changed.
     pub(crate) is_current: bool,
     nftables: LowTables,
@@ -45,13 +49,17 @@ pub(crate) struct HostRules {
     host: Option<Host>,
     tables: Vec<Table>,
     problems: Vec<NetworkProblem>,
+    /// Tables whose `DOCKER-USER` has yet to be called, since the rules were read.
+    uncalled: Vec<Uncalled>,
+    /// Problems of the last attempt at that.
+    not_called: Vec<NetworkProblem>,
     /// Error of the last update.
     failure: Option<NetworkProblem>,
 }
 
 impl HostRules {
     pub(crate) fn problems(&self) -> impl Iterator<Item = &NetworkProblem> {
-        self.problems.iter().chain(&self.failure)
+        self.problems.iter().chain(&self.not_called).chain(&self.failure)
     }
 
     /// Reads the rules again at the next update, if they may concern ports. No notification comes when an element of
@@ -81,7 +89,8 @@ impl HostRules {
         let poll = poll || !self.is_current;
         let read = if poll { self.read(netns, home) } else { Ok(()) };
         // After an error the former rules hold, also for new ports.
-        self.failure = read.and(self.refresh(netns, plan, poll)).err().map(failed);
+        let called = self.call_user_chains(netns, home, plan);
+        self.failure = read.and(called).and(self.refresh(netns, plan, poll)).err().map(failed);
         if let Some(started) = started {
             self.paused_until = Some(started + started.elapsed() * PAUSE_FACTOR);
         }
@@ -94,8 +103,18 @@ impl HostRules {
         true
     }
 
+    /// Makes the rules in `DOCKER-USER` take effect before the first packet is forwarded to a container.
+    fn call_user_chains(&mut self, netns: &Netns, home: &File, plan: &Namespace) -> io::Result<()> {
+        if self.uncalled.is_empty() || forwarding(plan).is_empty() {
+            return Ok(());
+        }
+        enter(&netns.file)?;
+        self.not_called = self.uncalled.drain(..).filter_map(Uncalled::call).collect();
+        enter(home)
+    }
+
     fn refresh(&mut self, netns: &mut Netns, plan: &Namespace, poll: bool) -> io::Result<()> {
-        let ports = if self.rules.is_empty() { BTreeSet::new() } else { ports(plan) };
+        let ports = if self.rules.is_empty() { BTreeSet::new() } else { ports(plan, &self.adopted) };
         let (setting, serves_domains) = (self.setting, self.serves_domains && !self.rules.is_empty());
         let is_same = |host: &Host| {
             (host.setting, host.serves_domains, &host.ports) == (setting, serves_domains, &ports)
@@ -124,15 +143,13 @@ impl HostRules {
         if !self.is_current {
             self.nftables = others(netns)?.0;
         }
-        enter(&netns.file)?;
-        // Reading fails if the table is replaced at that moment.
-        let legacy = legacy_table::read_all().or_else(|_| legacy_table::read_all());
-        enter(home)?;
-        let legacy = legacy?;
+        let legacy = read_legacy(netns, home)?;
         if !self.is_current || legacy != self.legacy {
             let mut rules = self.nftables.clone();
             rules.extend(legacy_table::tables(&legacy));
             self.legacy = legacy;
+            self.uncalled = Uncalled::find(&rules);
+            self.not_called.clear();
             if !rules.values().any(|table| table.chains.values().any(is_input)) {
                 rules.clear();
             }
@@ -145,8 +162,16 @@ impl HostRules {
     }
 }
 
+pub(super) fn read_legacy(netns: &Netns, home: &File) -> io::Result<BTreeMap<u8, legacy_table::Raw>> {
+    enter(&netns.file)?;
+    // Reading fails if the table is replaced at that moment.
+    let legacy = legacy_table::read_all().or_else(|_| legacy_table::read_all());
+    enter(home)?;
+    legacy
+}
+
 /// Adds the addresses that other hosts may connect to, and the devices that have them.
-fn add_devices(netns: &mut Netns, host: &mut Host) -> io::Result<()> {
+pub(super) fn add_devices(netns: &mut Netns, host: &mut Host) -> io::Result<()> {
     let is_ours = |(name, index): (&String, &u32)| name.starts_with(DEVICES).then_some(*index);
     let ours: BTreeSet<u32> = netns.indexes.iter().filter_map(is_ours).collect();
     let mut indexes = BTreeSet::new();
@@ -165,7 +190,7 @@ fn add_devices(netns: &mut Netns, host: &mut Host) -> io::Result<()> {
 
 /// Returns the ports that the tables of a plan lead to tasks and containers, except those on loopback addresses.
 /// Connections that a socket of the node takes pass the host's rules anyway.
-fn ports(plan: &Namespace) -> BTreeSet<Port> {
+fn ports(plan: &Namespace, adopted: &BTreeSet<AdoptedPort>) -> BTreeSet<Port> {
     let mut all = BTreeSet::new();
     for table in &plan.tables {
         let maps = ["pub", "pub_ip"].into_iter().filter_map(|name| table.maps.get(name));
@@ -178,7 +203,11 @@ fn ports(plan: &Namespace) -> BTreeSet<Port> {
         all.extend(rules.filter_map(|rule| port_of_container(table.family, rule)));
     }
     all.retain(|port| !port.address.is_some_and(|address| address.is_loopback()));
-    all
+    let adopted: BTreeSet<_> =
+        adopted.iter().map(|one| (protocol_number(one.protocol), one.number)).collect();
+    let is_strict =
+        |port: &Port| port.family == Family::Ip6 && adopted.contains(&(port.protocol, port.number));
+    all.into_iter().map(|port| Port { is_strict: is_strict(&port), ..port }).collect()
 }
 
 fn port_of_container(family: Family, rule: &Rule) -> Option<Port> {
@@ -201,5 +230,5 @@ fn port<'a>(family: Family, values: impl Iterator<Item = &'a Value>) -> Option<P
             _ => {}
         }
     }
-    Some(Port { family, protocol: protocol?, number: number?, address })
+    Some(Port { family, protocol: protocol?, number: number?, address, is_strict: false })
 }

@@ -165,6 +165,7 @@ impl Reader<'_> {
         const NETWORK: u32 = Header::Network as u32;
         const TRANSPORT: u32 = Header::Transport as u32;
         const IIF: u32 = 4;
+        const OIF: u32 = 5;
         const PACKET_TYPE: u32 = 19;
         const OF_DESTINATION: u32 = 2;
         const LOCAL: u32 = 2;
@@ -173,6 +174,7 @@ impl Reader<'_> {
             (attribute(expression, 3), attribute(expression, 4).unwrap_or(0).min(64) as usize);
         let (source, destination, width) = if self.packet.is_v4() { (12, 16, 4) } else { (8, 24, 16) };
         let of = |key, length: usize| (Some(key), Some(vec![None; length]));
+        let is_forwarded = self.packet.to.is_some();
         let (key, bytes) = match (&*expression.name, what) {
             ("payload", NETWORK) if offset == Some(source) && length <= width => of(Key::Source, length),
             ("payload", NETWORK) if offset == Some(destination) && length <= width => {
@@ -182,10 +184,14 @@ impl Reader<'_> {
             ("payload", _) => (None, Some(self.packet.bytes(what, offset? as usize, length))),
             ("meta", meta::IIFNAME) => of(Key::DeviceName, 16),
             ("meta", IIF) => of(Key::DeviceIndex, 4),
+            ("meta", meta::OIFNAME) if is_forwarded => of(Key::OutputName, 16),
+            ("meta", OIF) if is_forwarded => of(Key::OutputIndex, 4),
             ("meta", PACKET_TYPE) => (None, Some(sure(&[0]))),
             ("meta", _) => (None, self.packet.meta(what)),
             ("ct", _) => (None, self.packet.connection(what)),
-            (_, fib::TYPE) if offset == Some(OF_DESTINATION) => (None, Some(sure(&LOCAL.to_ne_bytes()))),
+            (_, fib::TYPE) if offset == Some(OF_DESTINATION) && !is_forwarded => {
+                (None, Some(sure(&LOCAL.to_ne_bytes())))
+            }
             _ => (None, None),
         };
         let start = Registers::start(to);

@@ -1,10 +1,10 @@
-//! Rules of other programs for new connections to this host, reduced to conditions on addresses, ports and devices.
+//! Rules of other programs for new connections to or through this host, reduced to conditions on addresses, ports and devices.
 
 use std::collections::BTreeMap;
 
 use super::INPUT;
 use super::input_reader::branches;
-use super::packet::{Device, NEW, Packet};
+use super::packet::{DNAT, Device, NEW, Packet};
 use super::ranges::Ranges;
 use crate::nft::diff::family_name;
 use crate::nft::number::{DROP, NFPROTO_INET};
@@ -18,6 +18,9 @@ pub(super) enum Key {
     Port,
     DeviceName,
     DeviceIndex,
+    /// Device to which the packet is forwarded.
+    OutputName,
+    OutputIndex,
 }
 
 /// Verdict of a rule; `reject` is a drop.
@@ -69,9 +72,9 @@ pub(super) fn is_default<T>(chain: &str, chains: &BTreeMap<String, T>) -> bool {
     chain.contains("-skip-to-policy-") || zone.is_some_and(|zone| !["drop", "block"].contains(&zone))
 }
 
-/// Returns the chains that the first packet of a connection passes.
-pub(super) fn input_chains(tables: &LowTables, family: u8, protocol: u8) -> Vec<InputChain> {
-    let packet = Packet {
+/// Returns the first packet of a connection to this host.
+fn first_packet(tables: &LowTables, family: u8, protocol: u8) -> Packet {
+    Packet {
         family,
         from: Device { name: String::new(), index: 0 },
         to: None,
@@ -81,16 +84,40 @@ pub(super) fn input_chains(tables: &LowTables, family: u8, protocol: u8) -> Vec<
         state: NEW,
         status: 0,
         is_marked: tables.values().any(super::marks),
-    };
+    }
+}
+
+/// Returns the chains that the first packet of a connection passes.
+pub(super) fn input_chains(tables: &LowTables, family: u8, protocol: u8) -> Vec<InputChain> {
+    chains_from(tables, &first_packet(tables, family, protocol), |_, _, chain| is_input(chain))
+}
+
+/// Returns the chains that the first packet of a connection to a container passes, from those that `is_first` selects.
+pub(super) fn forward_chains(
+    tables: &LowTables,
+    family: u8,
+    protocol: u8,
+    is_first: impl Fn(&LowTable, &str, &LowChain) -> bool,
+) -> Vec<InputChain> {
+    let packet = first_packet(tables, family, protocol);
+    let packet = Packet { to: Some(packet.from.clone()), status: DNAT, ..packet };
+    chains_from(tables, &packet, is_first)
+}
+
+fn chains_from(
+    tables: &LowTables,
+    packet: &Packet,
+    is_first: impl Fn(&LowTable, &str, &LowChain) -> bool,
+) -> Vec<InputChain> {
     let mut all = Vec::new();
-    for ((of, table_name), table) in tables.iter().filter(|(key, _)| [NFPROTO_INET, family].contains(&key.0))
-    {
-        for (name, chain) in table.chains.iter().filter(|(_, chain)| is_input(chain)) {
+    let of_family = tables.iter().filter(|(key, _)| [NFPROTO_INET, packet.family].contains(&key.0));
+    for ((of, table_name), table) in of_family {
+        for (name, chain) in table.chains.iter().filter(|(name, chain)| is_first(table, name, chain)) {
             all.push(InputChain {
                 table: format!("{} {table_name}", family_name(*of)),
                 name: name.clone(),
                 drops_by_default: chain.hook.as_ref().is_some_and(|hook| hook.policy == DROP),
-                chains: reachable(table, name, &packet),
+                chains: reachable(table, name, packet),
             });
         }
     }

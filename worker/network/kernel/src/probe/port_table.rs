@@ -35,6 +35,8 @@ pub(super) struct Port {
     pub(super) number: u16,
     /// None: all addresses of the host.
     pub(super) address: Option<IpAddr>,
+    /// True for an adopted port of IPv6. Docker served it by a socket, to which all rules of the host applied.
+    pub(super) is_strict: bool,
 }
 
 impl Port {
@@ -72,41 +74,42 @@ pub(super) fn decide(rules: &LowTables, host: &Host) -> (Vec<Table>, Vec<Network
     let (mut tables, mut closing, mut unknown) = (Vec::new(), PortsBy::new(), PortsBy::new());
     for family in [Family::Ip, Family::Ip6] {
         let mut builder = Builder::new(family);
-        let mut by_protocol: BTreeMap<u8, Decisions> = BTreeMap::new();
+        let mut by_protocol: BTreeMap<(u8, bool), Decisions> = BTreeMap::new();
         // In reverse, as a port on one address takes precedence over the same port on all.
         for port in host.ports.iter().rev().filter(|port| port.family == family) {
-            let decisions = by_protocol.entry(port.protocol).or_insert_with(|| Decisions {
+            let decisions = by_protocol.entry((port.protocol, port.is_strict)).or_insert_with(|| Decisions {
                 inputs: input_chains(rules, lower::family(family), port.protocol),
-                with_defaults: host.setting == PublishedPorts::Strict,
+                with_defaults: host.setting == PublishedPorts::Strict || port.is_strict,
                 by_rules: BTreeMap::new(),
             });
             let cases = decisions.cases(port, host);
             let name = (port.number, port.protocol_name());
+            let is_applied = host.setting != PublishedPorts::Open || port.is_strict;
             for Case { closed, .. } in &cases {
-                for (ports, places) in [(&mut closing, &closed.chains), (&mut unknown, &closed.unknown)] {
-                    for place in places {
-                        ports.entry(place.clone()).or_default().insert(name);
-                    }
+                let (ports, places) =
+                    if is_applied { (&mut unknown, &closed.unknown) } else { (&mut closing, &closed.chains) };
+                for place in places {
+                    ports.entry(place.clone()).or_default().insert(name);
                 }
             }
-            builder.add(port, &cases);
+            if is_applied {
+                builder.add(port, &cases);
+            }
         }
         tables.extend(builder.table());
     }
-    if host.setting == PublishedPorts::Open {
-        let open = |(chain, ports): (&str, String)| NetworkProblem {
-            subject: OPEN_PORTS.into(),
-            text: format!("{ports} would close, for the clients that {chain} drops"),
-        };
-        return (Vec::new(), lists(&closing).into_iter().map(open).collect());
-    }
+    let open = |(chain, ports): (&str, String)| NetworkProblem {
+        subject: OPEN_PORTS.into(),
+        text: format!("{ports} would close, for the clients that {chain} drops"),
+    };
     let skipped = |(rule, ports): (&str, String)| {
         problem(format!(
             "{rule} cannot be evaluated, and has no effect on the published {ports}; \
              write it with addresses, interfaces and ports only, or leave these ports out of it"
         ))
     };
-    (tables, lists(&unknown).into_iter().map(skipped).collect())
+    let problems = lists(&closing).into_iter().map(open).chain(lists(&unknown).into_iter().map(skipped));
+    (tables, problems.collect())
 }
 
 fn lists(by_place: &PortsBy) -> Vec<(&str, String)> {
@@ -162,7 +165,7 @@ impl Decisions {
 
     fn at<'a>(&mut self, port: u16, address: Option<IpAddr>, host: &'a Host) -> Vec<Case<'a>> {
         let mut case = |device: Option<&'a Device>| {
-            let connection = Connection { port, device, address };
+            let connection = Connection { port, device, address, output: None };
             Case { connection, closed: self.of(connection) }
         };
         let other = case(None);

@@ -51,30 +51,10 @@ pub(super) fn questions(
         ours.extend(device(netns, &name)?);
     }
     let addrs = route::addresses(&mut netns.route)?;
-    let mut all = Vec::new();
+    let mut all = forwarded(netns, &ours, has_v6, &addrs)?;
     let mut add = |purpose, by: &Device, packet: Packet| {
         all.push(Question { purpose, by: by.name.clone(), packet });
     };
-    for family in [Some(NFPROTO_IPV4), has_v6.then_some(NFPROTO_IPV6)].into_iter().flatten() {
-        let outside = outside(netns, family == NFPROTO_IPV6, &addrs)?;
-        for (outside, ours) in outside.iter().flat_map(|outside| ours.iter().map(move |ours| (outside, ours)))
-        {
-            let way = |from: &Device, to: &Device, state, status| Packet {
-                family,
-                from: from.clone(),
-                to: Some(to.clone()),
-                protocol: TCP,
-                source: Vec::new(),
-                port: None,
-                state,
-                status,
-                is_marked: false,
-            };
-            add(Purpose::Port, outside, way(outside, ours, NEW, DNAT));
-            add(Purpose::Port, outside, way(ours, outside, ESTABLISHED, DNAT));
-            add(Purpose::Out, outside, way(ours, outside, NEW, 0));
-        }
-    }
     let inward = |family, from: &Device, source: &[u8], port| Packet {
         family,
         from: from.clone(),
@@ -103,6 +83,40 @@ pub(super) fn questions(
     Ok(all)
 }
 
+/// Returns the sample packets that the host forwards from and to swarmd's devices. `addrs`: its addresses by device.
+pub(super) fn forwarded(
+    netns: &mut Netns,
+    ours: &[Device],
+    has_v6: bool,
+    addrs: &[(u32, ipnet::IpNet)],
+) -> Result<Vec<Question>, Refusal> {
+    let mut all = Vec::new();
+    let mut add = |purpose, by: &Device, packet: Packet| {
+        all.push(Question { purpose, by: by.name.clone(), packet });
+    };
+    for family in [Some(NFPROTO_IPV4), has_v6.then_some(NFPROTO_IPV6)].into_iter().flatten() {
+        let outside = outside(netns, family == NFPROTO_IPV6, addrs)?;
+        for (outside, ours) in outside.iter().flat_map(|outside| ours.iter().map(move |ours| (outside, ours)))
+        {
+            let way = |from: &Device, to: &Device, state, status| Packet {
+                family,
+                from: from.clone(),
+                to: Some(to.clone()),
+                protocol: TCP,
+                source: Vec::new(),
+                port: None,
+                state,
+                status,
+                is_marked: false,
+            };
+            add(Purpose::Port, outside, way(outside, ours, NEW, DNAT));
+            add(Purpose::Port, outside, way(ours, outside, ESTABLISHED, DNAT));
+            add(Purpose::Out, outside, way(ours, outside, NEW, 0));
+        }
+    }
+    Ok(all)
+}
+
 /// Returns the host's devices for packets to containers: that of the ingress network, and one of the others.
 pub(crate) fn forwarding(host: &Namespace) -> Vec<String> {
     let is_pair = |link: &Link| matches!(link.kind, LinkKind::Veth { .. });
@@ -111,7 +125,7 @@ pub(crate) fn forwarding(host: &Namespace) -> Vec<String> {
     ingress.into_iter().chain(other.map(|(name, _)| name.clone())).collect()
 }
 
-fn device(netns: &mut Netns, name: &str) -> Result<Option<Device>, Refusal> {
+pub(super) fn device(netns: &mut Netns, name: &str) -> Result<Option<Device>, Refusal> {
     let device = link::one(&mut netns.route, name)?;
     Ok(device.map(|device| Device { name: device.name, index: device.index }))
 }

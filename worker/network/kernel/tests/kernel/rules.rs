@@ -48,6 +48,14 @@ fn ip_rules() -> Vec<(Rule, &'static str)> {
             vec![is(Field::CtDirection, number(1)), isnt(Field::CtMark, number(0)), SetMarkFromConnection],
             "ct direction reply ct mark != 0x00000000 meta mark set ct mark",
         ),
+        (
+            vec![
+                is(Field::L4Proto, Value::Protocol(6)),
+                is(Field::CtPublishedPort, Value::Port(8081)),
+                SetPort { port: Field::DestinationPort, from: Field::CtTargetPort },
+            ],
+            "ct original proto-dst 8081 tcp dport set ct reply proto-src",
+        ),
         (vec![is(Field::Mark, number(0x10000)), accept()], "meta mark 0x00010000 accept"),
         (
             vec![Between(Field::Mark, Is, number(1), number(5)), accept()],

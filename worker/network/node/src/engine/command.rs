@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use swarm_sys::error::chain;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::{NetworkDifference, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::time::Timestamp;
@@ -27,6 +29,7 @@ pub(crate) enum Command {
     Detach(TaskId, Done<()>),
     KeepOnly(BTreeSet<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
+    CheckFirewall(FirewallCheck, Done<Vec<FirewallChange>>),
     StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Connect(Connect, Done<Connected>),
     /// Name or id of the network (empty: all networks), and of the container.
@@ -56,6 +59,7 @@ pub(super) enum Waiting {
     Detached(TaskId, Done<()>),
     Kept(Vec<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
+    CheckFirewall(FirewallCheck, Done<Vec<FirewallChange>>),
     StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Done(Done<()>),
 }
@@ -91,6 +95,10 @@ impl Engine {
             Waiting::Detached(id, done) => drop(done.send(self.forget(&[id]))),
             Waiting::Kept(gone, done) => drop(done.send(self.forget(&gone))),
             Waiting::Check(network, done) => drop(done.send(self.check(network).await)),
+            Waiting::CheckFirewall(check, done) => {
+                let changes = self.kernel.check_firewall(check).await;
+                drop(done.send(changes.map_err(|e| ExecError::Temporary(chain(&e)))));
+            }
             Waiting::StartRelays(id, service, done) => {
                 self.start_relays(id, service).await;
                 done.send(()).unwrap_or_default();

@@ -179,6 +179,9 @@ impl Play {
                 let own = self.world.nodes.get_mut(&1).unwrap();
                 own.entry = vec!["10.255.9.1".parse().unwrap()];
                 own.entry.extend(v6.then(|| "fd53:255::9:1".parse::<IpAddr>().unwrap()));
+                // Adopted ports differ most from others on a node with IPv6.
+                let adopted = ["81/tcp", "53/udp"].into_iter().filter(|_| v6);
+                self.world.adopted_ports = adopted.map(|port| port.parse().unwrap()).collect();
             }
             Event::Encrypted(network, on) => self.part(NETWORKS[usize::from(network)], |n| n.encrypted = on),
             Event::Internal(on) => self.part("app", |network| network.internal = on),

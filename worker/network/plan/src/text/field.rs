@@ -27,6 +27,8 @@ impl Field {
             Field::CtState => "ct state",
             Field::CtStatus => "ct status",
             Field::CtDirection => "ct direction",
+            Field::CtPublishedPort => "ct original proto-dst",
+            Field::CtTargetPort => "ct reply proto-src",
             Field::CtMark => "ct mark",
             Field::Mark => "meta mark",
             Field::FibDestinationType => "fib daddr type",
