@@ -7,11 +7,13 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use http::{HeaderValue, Request};
 use serde_json::{Map, Value, json};
 use swarm_proto::v1::RegistryAuth;
 use swarm_types::image::name::ImageName;
 
+use crate::docker_api::Body;
 use crate::endpoint;
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -53,6 +55,19 @@ pub(crate) fn login_for(image: &str) -> Option<RegistryAuth> {
         output::warnings(&[failure.to_string()]);
         None
     })
+}
+
+/// Adds the user's login for an image's registry to a request.
+pub(crate) fn with_login(mut request: Request<Body>, image: &str) -> Request<Body> {
+    if let Some(login) = login_for(image) {
+        let login = match login.username.as_str() {
+            "<token>" => json!({"identitytoken": login.password}),
+            name => json!({"username": name, "password": login.password}),
+        };
+        let header = HeaderValue::try_from(URL_SAFE.encode(login.to_string())).expect("base64 is text");
+        request.headers_mut().insert("x-registry-auth", header);
+    }
+    request
 }
 
 /// Returns the folder of Docker's configuration: `DOCKER_CONFIG`, or `.docker` in the home directory.

@@ -2,6 +2,7 @@
 
 mod address;
 mod balancer;
+mod docker;
 mod finding;
 mod gather;
 mod image;
@@ -74,6 +75,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         super::service::rebalance::print_warnings(&client).await;
         super::task::user_namespace::print_all(&client).await;
         limit::print(&client, &cluster).await;
+        docker::print_closed_ports(&client, &cluster).await;
         super::volume::unchosen::print(&client).await?;
         super::domain::closing::print(&client).await?;
     }

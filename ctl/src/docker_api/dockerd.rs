@@ -20,6 +20,8 @@ pub(crate) struct Dockerd {
     pub(crate) socket: String,
     /// None: this host.
     pub(crate) node: Option<NodeApi>,
+    /// True if the node must not let systemd start the daemon for the connection.
+    pub(crate) only_if_running: bool,
 }
 
 impl Dockerd {
@@ -33,9 +35,13 @@ impl Dockerd {
             };
             return Ok(Box::new(UnixStream::connect(&self.socket).await.map_err(failed)?));
         };
-        let first = ConnectDockerRequest { socket: self.socket.clone(), ..Default::default() };
+        let first = ConnectDockerRequest {
+            socket: self.socket.clone(),
+            data: Bytes::new(),
+            only_if_running: self.only_if_running,
+        };
         let (sender, pieces) = mpsc::channel(WINDOW);
-        let pieces = pieces.map(|data| ConnectDockerRequest { data, ..Default::default() });
+        let pieces = pieces.map(|data| ConnectDockerRequest { data, ..ConnectDockerRequest::default() });
         let responses = node.connect_docker(stream::iter([first]).chain(pieces)).await;
         let responses = responses.map_err(|status| Failure::of_new_call("connect to Docker", status))?;
         let responses = responses.into_inner().map_ok(|response| response.data);

@@ -53,7 +53,7 @@ impl Route {
         Ok(if all.is_empty() { self } else { self.with("filters", Value::Object(all)) })
     }
 
-    pub(super) fn uri(&self) -> String {
+    pub(crate) fn uri(&self) -> String {
         if self.parameters.is_empty() {
             return self.path.clone();
         }

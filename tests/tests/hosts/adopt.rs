@@ -72,7 +72,7 @@ impl Drop for Registry {
 
 /// `UPDATE_EXPECT=1` also replaces the recorded answers.
 #[test]
-#[ignore = "a long form: cargo xtask prove adopt"]
+#[ignore = "a long form: cargo xtask prove adopt/hosts"]
 fn stacks_move_from_docker_and_back() {
     let hosts = Hosts::bare(1, 2);
     let site = Site { hosts: &hosts, docker: Dockerds::start(&hosts) };
@@ -84,6 +84,8 @@ fn stacks_move_from_docker_and_back() {
     site.problems_are_found_before_anything_stops();
     site.a_failed_deploy_returns_to_docker();
     assert_eq!(site.specs(), original);
+    site.a_failed_deploy_with_data_stays();
+    let original = site.specs();
 
     let mut stopped_at = Instant::now();
     database.under_load(|| stopped_at = site.the_move_is_killed_at_each_step());
@@ -101,6 +103,7 @@ fn stacks_move_from_docker_and_back() {
     site.the_original_file_still_fits();
     site.data_stays_on_its_hosts();
     site.secrets_arrive_and_leave_no_trace();
+    site.a_stack_in_both_clusters_is_reported();
     site.the_way_back_needs_no_cluster();
     drop(site);
     hosts.cluster.start("m1").unwrap();
@@ -259,7 +262,7 @@ impl Site<'_> {
     }
 
     fn a_failed_deploy_returns_to_docker(&self) {
-        let result = self.adopt("fragile");
+        let result = self.adopt("--start-timeout 5s fragile");
         assert!(
             result.code == 1
                 && result.err.contains("the services run in Docker")
@@ -267,6 +270,30 @@ impl Site<'_> {
         );
         assert!(self.hosts.rows("m1", "service ls").is_empty());
         self.until_page("m1", 8081, "");
+    }
+
+    /// The same service with a volume.
+    fn a_failed_deploy_with_data_stays(&self) {
+        let h = self.hosts;
+        self.docker
+            .ok("m1", "service update -q --no-resolve-image --mount-add src=fragile_data,dst=/data fragile");
+        let result = self.adopt("--start-timeout 5s fragile");
+        assert!(result.code == 1 && result.err.contains("The services stay in this cluster"));
+        assert_eq!((h.rows("m1", "service ls").len(), self.docker.containers("fragile")), (1, vec![]));
+        h.ok("m1", "service rm fragile");
+        self.refused("fragile", "whose volumes have the newer data");
+        self.ok("--back fragile");
+        assert_eq!(h.info("m1")["Swarm"]["Cluster"]["Adoption"], Value::Null);
+        self.docker.ok("m1", "service update -q --no-resolve-image --mount-rm /data fragile");
+    }
+
+    fn a_stack_in_both_clusters_is_reported(&self) {
+        let has_finding = || self.hosts.ctl("m1", "check").out.contains("front runs in both clusters");
+        assert!(!has_finding());
+        let file = self.hosts.scratch().join("front.yaml");
+        self.docker
+            .ok("m1", &format!("stack deploy --detach --resolve-image never -c {} front", file.display()));
+        until("check reports the stack", has_finding);
     }
 
     /// Returns a time between the last stop of Docker's database and the start of the new one.
@@ -393,6 +420,11 @@ impl Site<'_> {
                 format!("tools_queue.{slot} {}\n", before[slot])
             );
         }
+        // The team's own file has none of the constraints that the move has added.
+        h.ok("m1", &format!("stack deploy -c {} tools", h.scratch().join("tools.yaml").display()));
+        h.ok("m1", "service restart tools_files");
+        assert_eq!(h.ok("m1", "exec tools_files cat /notes/origin"), format!("tools_files {}\n", before[0]));
+        self.until_page("w1", port.try_into().unwrap(), "");
         h.ok("m1", "service scale tools_report=1");
         assert_eq!(h.ok("m1", "exec tools_report cat /reports/origin"), "w2\n");
     }

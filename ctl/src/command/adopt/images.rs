@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use futures::future::join_all;
 use http::Method;
-use serde_json::Value;
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{
     GetImageRequest, ImageProgress, LoadImageHeader, LoadImageRequest, PullImageRequest, TagImageRequest,
@@ -15,11 +14,12 @@ use swarm_sys::lock;
 use swarm_types::node::{Node, NodeState};
 use tonic::Streaming;
 
-use super::docker::{Docker, items, text};
+use super::answer::Image;
+use super::docker::Docker;
 use super::plan::Plan;
 use super::site::Site;
 use crate::command::service::registry_login;
-use crate::docker_api::{self, Route};
+use crate::docker_api;
 use crate::error::{Failure, Outcome};
 use crate::{output, registry};
 
@@ -50,7 +50,7 @@ pub(super) async fn copy(plan: &mut Plan<'_>, site: &Site<'_>, shares_logins: bo
 async fn provide(site: &Site<'_>, image: &str, hosts: &BTreeSet<String>) -> Outcome<String> {
     let found = find(site, image, hosts).await?;
     let mut why = None;
-    if let Some(pinned) = pinned(image, found.as_ref().map(|(_, json)| json)) {
+    if let Some(pinned) = pinned(image, found.as_ref().map(|(_, old)| old)) {
         let auth = registry::login_for(&pinned);
         let request = PullImageRequest { image: pinned.clone(), auth, ..PullImageRequest::default() };
         match async { finish(site.client.control().pull_image(request).await?.into_inner()).await }.await {
@@ -58,7 +58,7 @@ async fn provide(site: &Site<'_>, image: &str, hosts: &BTreeSet<String>) -> Outc
             Err(failure) => why = Some(failure),
         }
     }
-    let Some((daemon, json)) = found else {
+    let Some((daemon, old)) = found else {
         let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
         if !hosts.is_empty() {
             return Err(Failure::Refused(format!(
@@ -68,7 +68,7 @@ async fn provide(site: &Site<'_>, image: &str, hosts: &BTreeSet<String>) -> Outc
         output::warnings(&[format!("image {image} was not copied: no host has it{why}")]);
         return Ok(image.to_owned());
     };
-    let id = text(&json, "/Id");
+    let id = old.id.as_str();
     let name = name_of_copy(image, id);
     if let Some(why) = why.filter(|_| name != image) {
         output::warnings(&[format!(
@@ -90,13 +90,12 @@ async fn find<'s>(
     site: &'s Site<'_>,
     image: &str,
     hosts: &BTreeSet<String>,
-) -> Outcome<Option<(&'s Docker, Value)>> {
+) -> Outcome<Option<(&'s Docker, Image)>> {
     let mut daemons = Vec::from_iter(&site.daemons);
     daemons.sort_by_key(|(id, _)| !hosts.contains(*id));
     for (_, daemon) in daemons {
-        match daemon.get(&["images", image, "json"]).await {
-            Err(failure) if failure.is_missing() => {}
-            json => return Ok(Some((daemon, json?))),
+        if let Some(found) = daemon.image(image).await? {
+            return Ok(Some((daemon, found)));
         }
     }
     Ok(None)
@@ -109,11 +108,11 @@ fn repository(image: &str) -> &str {
 }
 
 /// Returns the name with the digest in its registry; none for an image that was built or loaded.
-pub(super) fn pinned(image: &str, json: Option<&Value>) -> Option<String> {
+pub(super) fn pinned(image: &str, old: Option<&Image>) -> Option<String> {
     if image.contains('@') {
         return Some(image.to_owned());
     }
-    let mut digests = items(json?, "/RepoDigests").iter().filter_map(|one| one.as_str()?.split_once('@'));
+    let mut digests = old?.repo_digests.iter().filter_map(|one| one.split_once('@'));
     let own = repository(image).trim_start_matches("docker.io/").trim_start_matches("library/");
     digests.find(|(name, _)| *name == own).map(|(_, digest)| format!("{image}@{digest}"))
 }
@@ -144,7 +143,7 @@ async fn all_have(site: &Site<'_>, name: &str, id: &str) -> bool {
 async fn load(site: &Site<'_>, daemon: &Docker, image: &str) -> Outcome<Vec<String>> {
     let request = docker_api::request(
         Method::GET,
-        Route::new(&["images", "get"]).with("names", image),
+        daemon.route(&["images", "get"]).with("names", image),
         docker_api::empty(),
     );
     // Docker writes the whole archive before it responds, so there is no time limit.

@@ -1,11 +1,16 @@
 //! `swarmctl adopt`: moves stacks from a Docker swarm on the same hosts to this cluster, and back.
 //!
-//! `docker` and `site` read both clusters, `old` interprets Docker's services, `plan` decides and `report` prints that. `objects`,
-//! `secrets`, `images` and `volumes` copy while the old services run. `switch` stops one side and starts the other, and `file`
-//! writes the stack files. The state of a move is a label of each old service, so any manager can continue it.
+//! `docker`, `site` and `firewall` read both clusters, `old` interprets Docker's services, `plan` decides and `report` prints that.
+//! `objects`, `secrets`, `images` and `volumes` copy while the old services run. `switch` stops one side and starts the other, `back`
+//! reverses that, and `file` writes the stack files. The state of a move is a label of each old service, so any manager can
+//! continue it. `adoption` records in this cluster what must outlast the move.
 
+pub(super) mod adoption;
+mod answer;
+mod back;
 mod docker;
 mod file;
+mod firewall;
 mod images;
 mod objects;
 mod old;
@@ -33,7 +38,7 @@ use crate::output;
 use docker::Docker;
 use old::Swarm;
 use plan::{Choices, Plan};
-use site::Site;
+use site::{Direction, Facts, Site};
 use switch::Signals;
 
 #[derive(Debug, clap::Args)]
@@ -54,7 +59,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FORMAT", value_parser = ["table", "json"], requires = "dry_run")]
     format: Option<String>,
     /// Remove the adopted services and start those of Docker again, with the data from before the move
-    #[arg(long, conflicts_with_all = ["dry_run", "volume_from", "discard_anonymous_volumes", "with_registry_auth"])]
+    #[arg(long, conflicts_with_all = ["dry_run", "volume_from", "discard_anonymous_volumes", "allow_open_ports", "with_registry_auth"])]
     back: bool,
     /// With --back: do not contact this cluster; only if none of its containers can still run
     #[arg(long, requires = "back")]
@@ -65,6 +70,9 @@ pub(crate) struct Args {
     /// Continue even if anonymous volumes contain data, which Docker deletes with their tasks
     #[arg(long)]
     discard_anonymous_volumes: bool,
+    /// Continue even if a port that a firewall closes in Docker would open
+    #[arg(long)]
+    allow_open_ports: bool,
     /// Store your registry credentials in the cluster, so that nodes can pull the images
     #[arg(long)]
     with_registry_auth: bool,
@@ -92,12 +100,13 @@ impl Args {
         Choices {
             volume_from: self.volume_from.iter().cloned().collect(),
             discards_anonymous: self.discard_anonymous_volumes,
+            allows_open_ports: self.allow_open_ports,
         }
     }
 }
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
-    let docker = Docker::local(args.docker_socket.trim_start_matches("unix://"))?;
+    let docker = Docker::local(args.docker_socket.trim_start_matches("unix://")).await?;
     if args.dry_run {
         return Box::pin(dry_run(&args, &docker, globals)).await;
     }
@@ -108,36 +117,45 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     if args.back {
         let client = match args.docker_only {
             true => None,
-            false => {
-                Some(Client::connect(globals).await.map_err(|failure| switch::without_cluster(&failure))?)
-            }
+            false => Some(Client::connect(globals).await.map_err(|failure| back::without_cluster(&failure))?),
         };
-        return Box::pin(switch::back(&args, &swarm, &docker, client.as_ref())).await;
+        return Box::pin(back::run(&args, &swarm, &docker, client.as_ref())).await;
     }
     let client = Client::connect(globals).await?;
     output::note("Inspecting the hosts");
-    let site = Site::read(&client, &docker, &swarm).await?;
+    let site = Box::pin(inspect(&args, &client, &docker, &swarm)).await?;
     let plan = plan::plan(&swarm, Some(&site.facts), &args.names, &args.choices());
     output::warnings(&plan.notes);
     if !plan.problems.is_empty() {
-        let list: String = plan.problems.iter().map(|text| format!("\n  - {text}")).collect();
-        return Err(Failure::Refused(format!(
-            "cannot adopt {}, and nothing was changed:{list}",
-            args.names.join(", ")
-        )));
+        return Err(refusal(&format!("adopt {}", args.names.join(", ")), &plan.problems));
     }
     Box::pin(adopt(&args, &swarm, plan, &site)).await
+}
+
+fn refusal(attempt: &str, problems: &[String]) -> Failure {
+    let list: String = problems.iter().map(|text| format!("\n  - {text}")).collect();
+    Failure::Refused(format!("cannot {attempt}, and nothing was changed:{list}"))
+}
+
+/// Returns a plan for the named stacks, or one for each group of all stacks.
+fn plans<'a>(args: &Args, swarm: &'a Swarm, facts: Option<&Facts>) -> Vec<Plan<'a>> {
+    let groups = if args.names.is_empty() { swarm.groups() } else { vec![args.names.clone()] };
+    groups.iter().map(|names| plan::plan(swarm, facts, names, &args.choices())).collect()
+}
+
+async fn inspect<'a>(args: &Args, client: &Client, docker: &'a Docker, swarm: &Swarm) -> Outcome<Site<'a>> {
+    let mut site = Site::read(client, docker, swarm, Direction::Forward).await?;
+    let volumes = plans(args, swarm, Some(&site.facts)).into_iter().flat_map(|plan| plan.volumes);
+    site.measure(&Vec::from_iter(volumes.flat_map(|volume| volume.sources))).await;
+    Ok(site)
 }
 
 async fn dry_run(args: &Args, docker: &Docker, globals: &Globals) -> Outcome {
     let swarm = Swarm::new(docker.read_swarm().await?);
     swarm.check_names(&args.names)?;
-    let site =
-        async { Site::read(&Client::connect(globals).await?, docker, &swarm).await.map(|site| site.facts) };
-    let facts = site.await;
-    let groups = if args.names.is_empty() { swarm.groups() } else { vec![args.names.clone()] };
-    let plans = groups.iter().map(|names| plan::plan(&swarm, facts.as_ref().ok(), names, &args.choices()));
-    let report = report::Report::new(&swarm, facts.as_ref(), plans.collect());
+    let site = async { inspect(args, &Client::connect(globals).await?, docker, &swarm).await };
+    let facts = site.await.map(|site| site.facts);
+    let report = report::Report::new(&swarm, facts.as_ref(), plans(args, &swarm, facts.as_ref().ok()));
     match args.format.as_deref() {
         Some("json") => output::line(&report.json().to_string()),
         _ => output::text(&output::harmless(&report.text())),
@@ -148,6 +166,7 @@ async fn dry_run(args: &Args, docker: &Docker, globals: &Globals) -> Outcome {
 async fn adopt(args: &Args, swarm: &Swarm, mut plan: Plan<'_>, site: &Site<'_>) -> Outcome {
     // An interrupted `--back` may have left tasks that are still stopping.
     switch::await_stopped(&site.client, &|one| plan.has_service(&one.name)).await?;
+    adoption::add(site, swarm, &plan.names).await?;
     let mut signals = Signals::catch()?;
     if !plan.services.is_empty() {
         let copied = signals.unless_received(Box::pin(copy(args, swarm, &mut plan, site))).await;

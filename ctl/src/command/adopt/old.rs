@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_gateway_model::request::service;
 use swarm_stack::NAMESPACE_LABEL;
-use swarm_types::meta::Labels;
+use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::node::{Availability, Node, NodeState, Role};
 
-use super::docker::{SwarmAnswers, items, text};
+use super::answer::{self, Network, Task, TaskState, Verbatim};
+use super::docker::SwarmAnswers;
 use super::secrets::HELPER;
 use crate::error::{Failure, Outcome};
 
@@ -18,6 +19,16 @@ const LABEL: &str = "swarmd.adopted";
 /// Stops a service in any mode, also one that another program scales up, such as swarm-cronjob.
 const NOWHERE: &str = "node.id==adopted-by-swarmd";
 const CONSTRAINTS: &str = "/TaskTemplate/Placement/Constraints";
+
+/// Returns the text at a JSON pointer in a spec; empty if there is none. Specs stay JSON, because they return to Docker unchanged.
+pub(super) fn text<'a>(spec: &'a Value, pointer: &str) -> &'a str {
+    spec.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Returns the list at a JSON pointer in a spec, which omits empty ones.
+pub(super) fn items<'a>(spec: &'a Value, pointer: &str) -> &'a [Value] {
+    spec.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
 
 /// What stopping a service changes or loses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -78,19 +89,18 @@ pub(super) struct OldService {
 }
 
 impl OldService {
-    pub(super) fn new(service: &Value, tasks: &[Value]) -> OldService {
-        let (id, mut spec) = (text(service, "/ID").to_owned(), service["Spec"].clone());
-        let name = text(&spec, "/Name").to_owned();
-        let unit = spec["Labels"][NAMESPACE_LABEL].as_str().unwrap_or(&name).to_owned();
+    pub(super) fn new(service: &answer::Service, tasks: &[Task]) -> OldService {
+        let (id, name, mut spec) = (service.id.clone(), service.spec.name.clone(), service.spec.json.clone());
+        let unit = service.spec.labels.get(NAMESPACE_LABEL).unwrap_or(&name).clone();
         let record =
-            spec["Labels"][LABEL].as_str().and_then(|text| serde_json::from_str::<Record>(text).ok());
+            service.spec.labels.get(LABEL).and_then(|text| serde_json::from_str::<Record>(text).ok());
         let mut running = running(&id, tasks);
         match &record {
             Some(record) => {
                 running.clone_from(&record.tasks);
                 undo_stop(&mut spec, record);
             }
-            None => keep_assigned_ports(&mut spec, items(service, "/Endpoint/Ports")),
+            None => keep_assigned_ports(&mut spec, &service.endpoint.ports),
         }
         OldService { id, name, unit, spec, running, record }
     }
@@ -102,6 +112,23 @@ impl OldService {
 
     pub(super) fn image(&self) -> &str {
         text(&self.spec, "/TaskTemplate/ContainerSpec/Image")
+    }
+
+    pub(super) fn ports(&self) -> Vec<Port> {
+        let number =
+            |value: &Value| value.as_u64().and_then(|number| u16::try_from(number).ok()).unwrap_or(0);
+        let port = |json: &Value| Port {
+            protocol: swarm_types::text::port::protocol(text(json, "/Protocol")).unwrap_or(Protocol::Tcp),
+            target: number(&json["TargetPort"]),
+            published: number(&json["PublishedPort"]),
+            mode: if json["PublishMode"] == "host" { PublishMode::Host } else { PublishMode::Ingress },
+            ..Port::default()
+        };
+        items(&self.spec, "/EndpointSpec/Ports").iter().map(port).collect()
+    }
+
+    pub(super) fn networks<'a>(&self, swarm: &'a Swarm) -> Vec<&'a Verbatim<Network>> {
+        service::networks(&self.spec).iter().filter_map(|id| swarm.network(id)).collect()
     }
 
     pub(super) fn hosts(&self) -> BTreeSet<String> {
@@ -165,24 +192,20 @@ impl OldService {
 
     /// Returns the networks and named volumes, which tie it to other services.
     fn shared<'a>(&'a self, swarm: &'a Swarm) -> impl Iterator<Item = String> + 'a {
-        let networks = service::networks(&self.spec).into_iter().filter_map(|id| swarm.network(&id));
-        let networks = networks.filter(|network| network["Driver"] == "overlay");
+        let networks = self.networks(swarm).into_iter().filter(|network| network.is_overlay());
         let mounts = items(&self.spec, "/TaskTemplate/ContainerSpec/Mounts").iter();
         let volumes = mounts.filter(|mount| mount["Type"] == "volume").map(|mount| text(mount, "/Source"));
         let volumes = volumes.filter(|name| !name.is_empty() && !name.contains(".Service."));
-        let networks = networks.map(|network| format!("network {}", text(network, "/Name")));
+        let networks = networks.map(|network| format!("network {}", network.name));
         networks.chain(volumes.map(|name| format!("volume {name}")))
     }
 }
 
-pub(super) fn running(service: &str, tasks: &[Value]) -> Vec<Place> {
-    let runs = |task: &&Value| {
-        task["ServiceID"] == service
-            && task["DesiredState"] == "running"
-            && task["Status"]["State"] == "running"
+pub(super) fn running(service: &str, tasks: &[Task]) -> Vec<Place> {
+    let runs = |task: &&Task| {
+        task.service == service && task.desired_state == TaskState::Running && task.is_running()
     };
-    let place =
-        |task: &Value| Place { slot: task["Slot"].as_u64().unwrap_or(0), node: text(task, "/NodeID").into() };
+    let place = |task: &Task| Place { slot: task.slot, node: task.node.clone() };
     let mut running: Vec<Place> = tasks.iter().filter(runs).map(place).collect();
     running.sort();
     running
@@ -232,12 +255,12 @@ impl Swarm {
         let services = answers.services.iter().map(|service| OldService::new(service, &answers.tasks));
         let mut services: Vec<OldService> = services.filter(|service| service.name != HELPER).collect();
         services.sort_by(|a, b| a.name.cmp(&b.name));
-        let nodes = answers.nodes.iter().map(|one| (text(one, "/ID").to_owned(), node(one))).collect();
+        let nodes = answers.nodes.iter().map(|one| (one.id.clone(), node(one))).collect();
         Swarm { answers, services, nodes }
     }
 
-    pub(super) fn network(&self, id: &str) -> Option<&Value> {
-        self.answers.networks.iter().find(|network| network["Id"] == id || network["Name"] == id)
+    pub(super) fn network(&self, id: &str) -> Option<&Verbatim<Network>> {
+        self.answers.networks.iter().find(|network| network.id == id || network.name == id)
     }
 
     pub(super) fn hostname<'a>(&'a self, node: &'a str) -> &'a str {
@@ -303,31 +326,19 @@ impl Swarm {
     }
 }
 
-/// Returns the ID of a container's service; empty for a standalone container.
-pub(super) fn service_of(container: &Value) -> &str {
-    text(container, "/Labels/com.docker.swarm.service.id")
-}
-
-pub(super) fn container_name(container: &Value) -> &str {
-    text(container, "/Names/0").trim_start_matches('/')
-}
-
-pub(super) fn labels(value: &Value) -> Labels {
-    serde_json::from_value(value.clone()).unwrap_or_default()
-}
-
 /// Returns the properties of a node that constraints can refer to.
-fn node(json: &Value) -> Node {
-    let mut node = Node { id: text(json, "/ID").into(), ..Node::default() };
-    node.spec.annotations.labels = labels(&json["Spec"]["Labels"]);
-    node.spec.role = if json["Spec"]["Role"] == "manager" { Role::Manager } else { Role::Worker };
-    let is_active = json["Spec"]["Availability"] == "active";
-    node.spec.availability = if is_active { Availability::Active } else { Availability::Drain };
-    node.status.state = if json["Status"]["State"] == "ready" { NodeState::Ready } else { NodeState::Down };
-    node.status.addr = text(json, "/Status/Addr").into();
-    node.description.hostname = text(json, "/Description/Hostname").into();
-    node.description.engine_labels = labels(&json["Description"]["Engine"]["Labels"]);
-    node.description.platform.os = text(json, "/Description/Platform/OS").into();
-    node.description.platform.architecture = text(json, "/Description/Platform/Architecture").into();
+fn node(old: &answer::Node) -> Node {
+    let answer::Node { id, spec, description, status } = old.clone();
+    let mut node = Node { id: id.as_str().into(), ..Node::default() };
+    node.spec.annotations.labels = spec.labels;
+    node.spec.role = if spec.role == "manager" { Role::Manager } else { Role::Worker };
+    node.spec.availability =
+        if spec.availability == "active" { Availability::Active } else { Availability::Drain };
+    node.status.state = if status.state == "ready" { NodeState::Ready } else { NodeState::Down };
+    node.status.addr = status.addr;
+    node.description.hostname = description.hostname;
+    node.description.engine_labels = description.engine.labels;
+    node.description.platform.os = description.platform.os;
+    node.description.platform.architecture = description.platform.architecture;
     node
 }

@@ -1,10 +1,13 @@
 //! Decides what moves, and finds all that prevents it. Does no I/O.
 //!
 //! `service` converts the specs, `volume` finds the data, `placement` keeps tasks with it, and `object` selects networks, secrets
-//! and configs.
+//! and configs. `host` and `port` only check. `back` checks the way back.
 
+pub(super) mod back;
+mod host;
 mod object;
 mod placement;
+mod port;
 mod service;
 mod volume;
 
@@ -18,6 +21,7 @@ use swarm_types::network::NetworkSpec;
 use swarm_types::service::ServiceSpec;
 use swarm_types::volume::VolumeSpec;
 
+use super::answer::Container;
 use super::old::{OldService, Stage, Swarm};
 use super::site::Facts;
 
@@ -27,6 +31,7 @@ pub(super) struct Choices {
     /// Host names by volume.
     pub(super) volume_from: BTreeMap<String, String>,
     pub(super) discards_anonymous: bool,
+    pub(super) allows_open_ports: bool,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +89,7 @@ pub(super) struct Source {
     pub(super) host: String,
     /// Empty without a cluster.
     pub(super) directory: String,
+    /// Space that its copy needs.
     pub(super) bytes: Option<u64>,
 }
 
@@ -94,7 +100,12 @@ impl PlannedService<'_> {
     }
 }
 
-impl Plan<'_> {
+impl<'a> Plan<'a> {
+    /// Returns the service of a container in Docker, if that moves.
+    fn service_of(&self, container: &Container) -> Option<&PlannedService<'a>> {
+        self.services.iter().find(|service| container.service() == Some(&service.old.id))
+    }
+
     /// True if the services write to volumes that Docker does not see, so that a return to it would lose those writes.
     pub(super) fn has_own_data(&self) -> bool {
         self.volumes.iter().any(|volume| volume.spec.options.is_empty())
@@ -151,6 +162,8 @@ pub(super) fn plan<'a>(
     object::add(world, &moving, &mut plan);
     volume::add(world, &mut plan);
     placement::add(world, &mut plan);
+    host::check(world, &mut plan);
+    port::check(world, &mut plan);
     plan
 }
 

@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 use swarm_gateway_model::request::service;
 use swarm_types::data::DataKind;
 
-use super::docker::text;
-use super::old::{Swarm, container_name, service_of};
+use super::old::Swarm;
 use super::plan::{Plan, PlannedVolume};
 use super::site::Facts;
 use crate::error::Failure;
@@ -28,16 +27,13 @@ impl<'a> Report<'a> {
             "logs, and the earlier versions of services".to_owned(),
         ];
         let used: Vec<String> = swarm.services.iter().flat_map(|one| service::networks(&one.spec)).collect();
-        let overlays =
-            swarm.answers.networks.iter().filter(|one| one["Driver"] == "overlay" && one["Ingress"] != true);
-        let unused = overlays.filter(|network| !used.iter().any(|id| network["Id"] == *id));
-        not_moved.extend(
-            unused.map(|network| format!("network {}, which no service uses", text(network, "/Name"))),
-        );
+        let overlays = swarm.answers.networks.iter().filter(|one| one.is_overlay() && !one.ingress);
+        let unused = overlays.filter(|network| !used.contains(&network.id));
+        not_moved.extend(unused.map(|network| format!("network {}, which no service uses", network.name)));
         for (id, host) in facts.iter().flat_map(|facts| &facts.hosts) {
-            let standalone = host.docker.containers.iter().filter(|one| service_of(one).is_empty());
+            let standalone = host.docker.containers.iter().filter(|one| one.service().is_none());
             not_moved.extend(standalone.map(|one| {
-                format!("container {} on {}, which is in no service", container_name(one), swarm.hostname(id))
+                format!("container {} on {}, which is in no service", one.name(), swarm.hostname(id))
             }));
         }
         Report { swarm, plans, not_moved, no_cluster: facts.err().map(ToString::to_string) }
@@ -55,7 +51,7 @@ impl<'a> Report<'a> {
         lines.push("Not moved:".into());
         lines.extend(self.not_moved.iter().map(|line| format!("  {line}")));
         if let Some(why) = &self.no_cluster {
-            lines.push(format!("\nVolumes, disk space and nodes were not checked, because that needs a swarmd cluster:\n  {why}"));
+            lines.push(format!("\nVolumes, disk space, nodes and firewalls were not checked, because that needs a swarmd cluster:\n  {why}"));
         }
         lines.join("\n") + "\n"
     }

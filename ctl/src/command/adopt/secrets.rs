@@ -12,12 +12,13 @@ use swarm_types::node::{Availability, NodeState};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep};
 
-use super::docker::{Docker, text};
+use super::answer::{Exec, Image, TaskState};
+use super::docker::Docker;
 use super::objects::put_data;
 use super::old::Swarm;
 use super::plan::{Plan, PlannedData};
 use super::site::Site;
-use crate::docker_api::{self, Frames, Route};
+use crate::docker_api::{self, Frames};
 use crate::error::{Failure, Outcome};
 use crate::output;
 
@@ -47,8 +48,8 @@ pub(super) async fn copy(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_>) -> Out
     remove_helper(site.docker).await?;
     let image = load_image(daemon).await?;
     let spec = helper(&image, node, &secrets);
-    let created = site.docker.call(site.docker.api.post(Route::new(&["services", "create"]), &spec)).await?;
-    let container = await_container(site.docker, text(&created, "/ID")).await?;
+    let service = site.docker.create(&["services", "create"], &spec).await?;
+    let container = await_container(site.docker, &service).await?;
     for secret in secrets {
         let content = daemon.call(read(daemon, &container, &secret.docker_id)).await?;
         put_data(site, DataKind::Secret, &DataSpec { content: content.into(), ..secret.spec.clone() })
@@ -56,27 +57,27 @@ pub(super) async fn copy(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_>) -> Out
     }
     remove_helper(site.docker).await?;
     // Docker removes the container only some seconds after its service, and refuses to remove the image until then.
-    let _gone = daemon.remove(Route::new(&["containers", &container]).when("force", true)).await;
-    let _unused = daemon.remove(Route::new(&["images", HELPER]).when("force", true)).await;
+    let _gone = daemon.remove(daemon.route(&["containers", &container]).when("force", true)).await;
+    let _unused = daemon.remove(daemon.route(&["images", HELPER]).when("force", true)).await;
     Ok(())
 }
 
 /// Removes the service, also that of a command that was killed.
 pub(super) async fn remove_helper(manager: &Docker) -> Outcome {
-    manager.remove(Route::new(&["services", HELPER])).await
+    manager.remove(manager.route(&["services", HELPER])).await
 }
 
 /// Returns the ID of the image, for which Docker contacts no registry.
 async fn load_image(daemon: &Docker) -> Outcome<String> {
-    if let Ok(image) = daemon.get(&["images", HELPER, "json"]).await {
-        return Ok(text(&image, "/Id").to_owned());
+    if let Some(image) = daemon.image(HELPER).await? {
+        return Ok(image.id);
     }
     let archive = links().map_err(|e| Failure::io("create an image", &e))?;
-    let route = Route::new(&["images", "create"]).with("fromSrc", "-").with("repo", HELPER);
+    let route = daemon.route(&["images", "create"]).with("fromSrc", "-").with("repo", HELPER);
     let request =
         docker_api::request(Method::POST, route, docker_api::streamed(futures::stream::iter([archive])));
     daemon.call(async { docker_api::objects(daemon.api.send(request).await?, |_| Ok(())).await }).await?;
-    Ok(text(&daemon.get(&["images", HELPER, "json"]).await?, "/Id").to_owned())
+    Ok(daemon.get::<Image>(&["images", HELPER, "json"]).await?.id)
 }
 
 fn links() -> std::io::Result<Bytes> {
@@ -120,13 +121,16 @@ fn helper(image: &str, node: &str, secrets: &[&PlannedData]) -> Value {
 async fn await_container(manager: &Docker, service: &str) -> Outcome<String> {
     let end = Instant::now() + START_LIMIT;
     loop {
-        let status = manager.tasks_of(&[service]).await?.pop().unwrap_or_default()["Status"].take();
-        let state = text(&status, "/State");
-        if state == "running" {
-            return Ok(text(&status, "/ContainerStatus/ContainerID").to_owned());
+        let task = manager.tasks_of(&[service]).await?.pop();
+        if let Some(container) =
+            task.as_ref().filter(|task| task.is_running()).and_then(|task| task.container())
+        {
+            return Ok(container.to_owned());
         }
-        if ["failed", "rejected", "complete"].contains(&state) || Instant::now() > end {
-            let why = text(&status, "/Err");
+        let (state, why) =
+            task.map_or((TaskState::New, String::new()), |task| (task.status.state, task.status.err));
+        if state > TaskState::Running || Instant::now() > end {
+            let state = format!("{state:?}").to_lowercase();
             return Err(Failure::Refused(format!(
                 "read the secrets: the task of {HELPER} is {state}: {why}"
             )));
@@ -137,9 +141,8 @@ async fn await_container(manager: &Docker, service: &str) -> Outcome<String> {
 
 async fn read(daemon: &Docker, container: &str, id: &str) -> Outcome<Vec<u8>> {
     let command = json!({ "Cmd": ["/bin/cat", format!("/run/secrets/{id}")], "AttachStdout": true, "AttachStderr": true });
-    let created = daemon.api.post(Route::new(&["containers", container, "exec"]), &command).await?;
-    let exec = text(&created, "/Id");
-    let mut stream = daemon.api.upgrade(Route::new(&["exec", exec, "start"]), &json!({})).await?;
+    let exec = &daemon.create(&["containers", container, "exec"], &command).await?;
+    let mut stream = daemon.api.upgrade(daemon.route(&["exec", exec, "start"]), &json!({})).await?;
     let (mut received, mut frames, mut content) = (Vec::new(), Frames::default(), Vec::new());
     stream.read_to_end(&mut received).await.map_err(|e| Failure::io(format!("read secret {id}"), &e))?;
     frames.add(&received);
@@ -149,8 +152,7 @@ async fn read(daemon: &Docker, container: &str, id: &str) -> Outcome<Vec<u8>> {
         content.extend(if is_error { Vec::new() } else { piece });
     }
     loop {
-        let state = daemon.api.get(Route::new(&["exec", exec, "json"])).await?;
-        match state["ExitCode"].as_i64() {
+        match daemon.get::<Exec>(&["exec", exec, "json"]).await?.exit_code {
             Some(0) if framed == received.len() => return Ok(content),
             Some(code) => {
                 return Err(Failure::Refused(format!(

@@ -1,21 +1,26 @@
 //! [`Site`]: this cluster, and the Docker daemons that its nodes lead to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
-use swarm_proto::v1::{GetClusterRequest, ListNodesRequest, ListOwnVolumesRequest};
+use swarm_proto::v1::{
+    ListNodesRequest, ListOwnImagesRequest, ListOwnVolumesRequest, MeasureDirectoriesRequest,
+};
 use swarm_stack::plan::Cluster;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::{Node, NodeState};
 
-use super::docker::{Docker, HostAnswers, text};
+use super::docker::{Docker, HostAnswers, MEASURE_LIMIT};
+use super::firewall::{self, Firewalls};
 use super::old::Swarm;
+use super::plan::Source;
 use crate::client::Client;
+use crate::command::swarm::settings;
 use crate::command::{node, stack};
 use crate::error::{Failure, Outcome};
 
 /// Most hosts that are inspected at once.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
 /// A host with a node of each cluster.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +30,10 @@ pub(super) struct Host {
     pub(super) docker: HostAnswers,
     /// Space for the volumes of swarmd; 0: unknown.
     pub(super) free_bytes: u64,
+    /// IDs of the images that swarmd has.
+    pub(super) images: BTreeSet<String>,
+    /// Disk space of the directories that are to be copied, by path.
+    pub(super) allocated: BTreeMap<String, u64>,
 }
 
 /// What a plan needs to know about this cluster.
@@ -37,6 +46,14 @@ pub(super) struct Facts {
     pub(super) hosts: BTreeMap<String, Host>,
     /// Reasons why nodes do not lead to a daemon of the swarm, by host name.
     pub(super) failures: BTreeMap<String, String>,
+    pub(super) firewalls: Firewalls,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    /// Needs neither the sizes of volumes, which take long to measure, nor the firewalls.
+    Back,
 }
 
 pub(super) struct Site<'a> {
@@ -49,12 +66,16 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    pub(super) async fn read(client: &Client, docker: &'a Docker, swarm: &Swarm) -> Outcome<Site<'a>> {
+    pub(super) async fn read(
+        client: &Client,
+        docker: &'a Docker,
+        swarm: &Swarm,
+        direction: Direction,
+    ) -> Outcome<Site<'a>> {
         let nodes = nodes(client).await?;
-        let settings = client.control().get_cluster(GetClusterRequest {}).await?.into_inner().cluster;
-        let settings = ClusterSpec::try_from(settings.and_then(|cluster| cluster.spec).unwrap_or_default())?;
+        let settings = settings::read(client).await?;
         let inspect = async |node: &Node| {
-            (node.description.hostname.clone(), inspect(client, docker, swarm, node).await)
+            (node.description.hostname.clone(), inspect(client, docker, swarm, node, direction).await)
         };
         let inspected: Vec<_> = futures::stream::iter(&nodes).map(inspect).buffered(AT_ONCE).collect().await;
         let cluster = stack::cluster::read(client).await?;
@@ -69,7 +90,28 @@ impl<'a> Site<'a> {
                 Err(failure) => drop(facts.failures.insert(name, failure.to_string())),
             }
         }
+        if direction == Direction::Forward {
+            facts.firewalls = firewall::read(client, swarm, &facts).await;
+        }
         Ok(Site { client: client.clone(), docker, daemons, facts })
+    }
+
+    /// Measures the space that copies need. Docker adds up the lengths of files, which is too much for sparse files and too little
+    /// for small ones. Its figure stays where a node cannot answer.
+    pub(super) async fn measure(&mut self, sources: &[Source]) {
+        let measure = async |(id, host): (&String, &mut Host)| {
+            let own = sources.iter().filter(|source| source.host == *id && !source.directory.is_empty());
+            let directories: Vec<String> = own.map(|source| source.directory.clone()).collect();
+            if directories.is_empty() {
+                return;
+            }
+            let mut api = self.client.node_api(host.node.id.as_str());
+            let call = api.measure_directories(MeasureDirectoriesRequest { directories });
+            if let Ok(Ok(answer)) = tokio::time::timeout(MEASURE_LIMIT, call).await {
+                host.allocated.extend(answer.into_inner().bytes);
+            }
+        };
+        futures::stream::iter(&mut self.facts.hosts).for_each_concurrent(AT_ONCE, measure).await;
     }
 }
 
@@ -84,18 +126,24 @@ async fn inspect(
     local: &Docker,
     swarm: &Swarm,
     node: &Node,
+    direction: Direction,
 ) -> Outcome<(String, Docker, Host)> {
     if node.status.state != NodeState::Ready {
         return Err(Failure::Refused("its swarmd node is down".into()));
     }
     let mut api = client.node_api(node.id.as_str());
-    let daemon = local.beside(api.clone(), &node.description.hostname)?;
-    let docker = daemon.read_host().await?;
-    let id = text(&docker.info, "/Swarm/NodeID").to_owned();
+    let daemon = local.beside(api.clone(), &node.description.hostname).await?;
+    let mut docker = daemon.read_host().await?;
+    let id = docker.info.swarm.node.clone();
     if !swarm.nodes.contains_key(&id) {
         return Err(Failure::Refused("its Docker daemon is not part of this swarm".into()));
     }
+    if direction == Direction::Forward {
+        daemon.measure(&mut docker.volumes).await?;
+    }
     let request = ListOwnVolumesRequest { name: String::new(), without_sizes: true };
     let free_bytes = api.list_own_volumes(request).await?.into_inner().free_bytes;
-    Ok((id, daemon, Host { node: node.clone(), docker, free_bytes }))
+    let images = api.list_own_images(ListOwnImagesRequest {}).await?.into_inner().images;
+    let images = images.into_iter().map(|image| image.id).collect();
+    Ok((id, daemon, Host { node: node.clone(), docker, free_bytes, images, allocated: BTreeMap::new() }))
 }

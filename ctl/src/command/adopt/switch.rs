@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep};
 
 use super::docker::Docker;
 use super::old::{OldService, Stage, Swarm};
-use super::plan::{Plan, belongs_to, in_both};
+use super::plan::{Plan, belongs_to};
 use super::site::Site;
 use super::volumes::Imports;
-use super::{Args, file, objects, secrets};
+use super::{Args, adoption, objects, secrets};
 use crate::client::Client;
 use crate::command::service;
 use crate::command::stack::change::apply;
@@ -83,7 +83,8 @@ pub(super) async fn forward(
         signals.unless_received(imports.finish(&site.client)).await
     };
     if let Err(failure) = Box::pin(stop).await {
-        return Err(undone(&failure, docker_side::restore(site.docker, &names).await, &names));
+        let restored = restore(site.docker, Some(&site.client), swarm, &names);
+        return Err(undone(&failure, Box::pin(restored).await, &names));
     }
     output::note(&format!("Deploying the services, {} s after the stop began", began.elapsed().as_secs()));
     let start = async {
@@ -100,11 +101,11 @@ pub(super) async fn forward(
     }
     print_logs(&site.client, &names).await;
     output::note("Returning to Docker");
-    let restore = async {
+    let restored = async {
         remove(&site.client, &names).await?;
-        docker_side::restore(site.docker, &names).await
+        restore(site.docker, Some(&site.client), swarm, &names).await
     };
-    Err(undone(&failure, Box::pin(restore).await, &names))
+    Err(undone(&failure, Box::pin(restored).await, &names))
 }
 
 /// True unless the managers confirm that these stacks have no service.
@@ -213,51 +214,26 @@ async fn await_running(client: &Client, old: &[&OldService], patience: Duration)
     progress::follow_all(client, services, &WaitFlags { detach: false, quiet: false }).await
 }
 
-/// Implements `adopt --back`. `client`: none if the user has stopped the containers of this cluster.
-pub(super) async fn back(args: &Args, swarm: &Swarm, docker: &Docker, client: Option<&Client>) -> Outcome {
-    secrets::remove_helper(docker).await?;
-    let services = match client {
-        Some(client) => service::list(client).await.map_err(|failure| without_cluster(&failure))?,
-        None => Vec::new(),
-    };
-    let is_deployed = |name: &&String| services.iter().any(|one| belongs_to(&one.spec.annotations, name));
-    let is_stopped = |name: &str| swarm.services.iter().any(|old| old.unit == name && old.record.is_some());
-    let (names, others): (Vec<String>, Vec<String>) =
-        args.names.iter().cloned().partition(|name| is_stopped(name));
-    if let Some(name) = others.iter().find(is_deployed) {
-        return Err(Failure::Refused(format!("nothing was changed, because {}", in_both(name))));
+/// Starts the services of these stacks in Docker again. `client`: none if this cluster cannot be reached.
+pub(super) async fn restore(
+    docker: &Docker,
+    client: Option<&Client>,
+    swarm: &Swarm,
+    names: &[String],
+) -> Outcome {
+    docker_side::restore(docker, names).await?;
+    if let Some(client) = client
+        && let Err(failure) = adoption::remove(client, swarm, names).await
+    {
+        output::warnings(&[format!(
+            "this cluster still lists the stacks and their ports as adopted: {failure}"
+        )]);
     }
-    if let Some(why) = swarm.separation(&names, is_stopped) {
-        return Err(Failure::Refused(format!("nothing was changed, because {why}")));
-    }
-    others.iter().for_each(|name| output::line(&format!("{name} is not stopped in Docker: nothing to do")));
-    if names.is_empty() {
-        return Ok(());
-    }
-    output::warnings(&[
-        "Docker's volumes have the data from before the move. Later writes stay behind, in the volumes of this cluster".into(),
-    ]);
-    if let Some(client) = client {
-        for name in names.iter().filter(is_deployed) {
-            let (path, _) = file::write(name, "removed", &args.output_dir, swarm, client).await?;
-            output::note(&format!("Saved the current settings of {name} in {}", path.display()));
-        }
-        remove(client, &names).await?;
-    }
-    docker_side::restore(docker, &names).await?;
-    names.iter().for_each(|name| output::line(&format!("{name} runs in Docker again")));
     Ok(())
 }
 
-pub(super) fn without_cluster(failure: &Failure) -> Failure {
-    Failure::Refused(format!(
-        "{failure}\nThe containers of this cluster may still run. If it cannot be repaired, disable swarmd and reboot each host, then add \
-         --docker-only."
-    ))
-}
-
 /// Removes the services of these stacks from this cluster, and waits until their tasks have stopped.
-async fn remove(client: &Client, names: &[String]) -> Outcome {
+pub(super) async fn remove(client: &Client, names: &[String]) -> Outcome {
     let is_selected = |service: &Annotations| names.iter().any(|name| belongs_to(service, name));
     // A task on a lost node may still write, and the managers would forget it with its service.
     let (nodes, tasks) = (super::site::nodes(client).await?, client.tasks(None).await?.tasks);

@@ -1,5 +1,7 @@
-//! Plans for the answers of a Docker 28 swarm, which `UPDATE_EXPECT=1 cargo xtask prove adopt` records. Tests find the hosts of
+//! Plans for the answers of a Docker 28 swarm, which `UPDATE_EXPECT=1 cargo xtask prove adopt/hosts` records. Tests find the hosts of
 //! tasks in the answers, because Docker chooses others in each recording.
+
+mod checks;
 
 use expect_test::expect;
 use serde_json::{Value, json};
@@ -8,9 +10,10 @@ use swarm_types::container::{Follow, MountKind};
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 
-use super::docker::{HostAnswers, SwarmAnswers, items, text};
+use super::answer::{self, Container, Image, Mount};
+use super::docker::{HostAnswers, SwarmAnswers};
 use super::images::{name_of_copy, pinned};
-use super::old::{OldService, Stage, Swarm};
+use super::old::{OldService, Stage, Swarm, items, text};
 use super::plan::{Choices, Plan, plan};
 use super::report::Report;
 use super::site::{Facts, Host};
@@ -18,7 +21,8 @@ use super::site::{Facts, Host};
 const SHOP: [&str; 2] = ["front", "shop"];
 
 struct Case {
-    answers: SwarmAnswers,
+    /// JSON of [`SwarmAnswers`].
+    answers: Value,
     facts: Facts,
     choices: Choices,
 }
@@ -27,20 +31,28 @@ impl Case {
     /// Returns the recorded swarm, beside an empty cluster with the same hosts.
     fn new() -> Case {
         let mut recorded: Value = serde_json::from_str(include_str!("docker-28.json")).unwrap();
-        let answers: SwarmAnswers = serde_json::from_value(recorded["swarm"].take()).unwrap();
-        let swarm = Swarm::new(answers.clone());
+        let answers = recorded["swarm"].take();
+        let swarm = Swarm::new(serde_json::from_value(answers.clone()).unwrap());
         let mut facts = Facts {
             settings: ClusterSpec { data_path_port: 4800, ..ClusterSpec::default() },
             ..Facts::default()
         };
         for docker in serde_json::from_value::<Vec<HostAnswers>>(recorded["hosts"].take()).unwrap() {
-            let id = text(&docker.info, "/Swarm/NodeID").to_owned();
+            let id = docker.info.swarm.node.clone();
             let mut node = Node { id: swarm.hostname(&id).into(), ..swarm.nodes[&id].clone() };
             node.spec.annotations.labels.clear();
             facts.nodes.push(node.clone());
-            facts.hosts.insert(id, Host { node, docker, free_bytes: 10 << 30 });
+            facts.hosts.insert(id, Host { node, docker, free_bytes: 10 << 30, ..Host::default() });
         }
         Case { answers, facts, choices: Choices::default() }
+    }
+
+    fn swarm(&self) -> Swarm {
+        Swarm::new(serde_json::from_value::<SwarmAnswers>(self.answers.clone()).unwrap())
+    }
+
+    fn list(&mut self, name: &str) -> &mut Vec<Value> {
+        self.answers[name].as_array_mut().unwrap()
     }
 
     fn id(&self, host: &str) -> String {
@@ -52,7 +64,7 @@ impl Case {
     }
 
     fn service(&mut self, name: &str) -> &mut Value {
-        self.answers.services.iter_mut().find(|service| service["Spec"]["Name"] == name).unwrap()
+        self.list("services").iter_mut().find(|service| service["Spec"]["Name"] == name).unwrap()
     }
 
     fn container(&mut self, service: &str) -> &mut Value {
@@ -60,8 +72,7 @@ impl Case {
     }
 
     fn check<T>(&self, names: &[&str], check: impl FnOnce(&Swarm, Plan<'_>) -> T) -> T {
-        let (swarm, names) =
-            (Swarm::new(self.answers.clone()), Vec::from_iter(names.iter().map(ToString::to_string)));
+        let (swarm, names) = (self.swarm(), Vec::from_iter(names.iter().map(ToString::to_string)));
         check(&swarm, plan(&swarm, Some(&self.facts), &names, &self.choices))
     }
 
@@ -87,8 +98,8 @@ impl Case {
         for spec in self.check(names, |_, plan| stopped(plan)) {
             let service = self.service(text(&spec, "/Name"));
             let id = service["ID"].clone();
-            (service["Spec"], service["Endpoint"]) = (spec, Value::Null);
-            self.answers.tasks.retain(|task| task["ServiceID"] != id);
+            (service["Spec"], service["Endpoint"]) = (spec, json!({}));
+            self.list("tasks").retain(|task| task["ServiceID"] != id);
         }
     }
 
@@ -121,7 +132,7 @@ fn sources(swarm: &Swarm, plan: &Plan<'_>) -> Vec<String> {
 
 #[test]
 fn the_report_without_a_cluster_lists_what_moves_together() {
-    let swarm = Swarm::new(Case::new().answers);
+    let swarm = Case::new().swarm();
     assert_eq!(swarm.groups(), [&["fragile"][..], &SHOP, &["metrics"], &["tools"]]);
     let mut shop = plan(&swarm, None, &swarm.groups()[1], &Choices::default());
     // Docker allocates the subnets of the default networks.
@@ -150,7 +161,7 @@ fn the_report_without_a_cluster_lists_what_moves_together() {
           logs, and the earlier versions of services
           network unused, which no service uses
 
-        Volumes, disk space and nodes were not checked, because that needs a swarmd cluster:
+        Volumes, disk space, nodes and firewalls were not checked, because that needs a swarmd cluster:
           no swarmd
     "#]]
     .assert_eq(&report.text());
@@ -169,7 +180,7 @@ fn stacks_on_one_network_move_together() {
 #[test]
 fn a_volume_comes_from_its_running_task() {
     let mut case = Case::new();
-    let stale = case.host("w1").docker.volumes.iter().find(|one| one["Name"] == "shop_data").unwrap().clone();
+    let stale = case.host("w1").docker.volumes.iter().find(|one| one.name == "shop_data").unwrap().clone();
     case.host("w2").docker.volumes.push(stale);
     assert_eq!(case.accepts(&SHOP), "volume shop_data also has data on w2, which is not copied");
     case.check(&SHOP, |swarm, plan| {
@@ -190,11 +201,13 @@ fn the_user_chooses_between_copies_that_no_task_uses() {
     case.choices.volume_from.insert("tools_reports".into(), "w2".into());
     assert!(case.accepts(&["tools"]).contains("tools_reports also has data on w1"));
     case.choices.volume_from.clear();
-    case.host("w2").docker.volumes.retain(|volume| volume["Name"] != "tools_reports");
+    case.host("w2").docker.volumes.retain(|volume| volume.name != "tools_reports");
     assert!(
         case.check(&["tools"], |swarm, plan| sources(swarm, &plan)).contains(&"tools_reports: w1".to_owned())
     );
-    case.answers.nodes.push(json!({ "ID": "gone", "Description": { "Hostname": "w3" } }));
+    let mut gone = case.list("nodes")[0].clone();
+    (gone["ID"], gone["Description"]["Hostname"]) = ("gone".into(), "w3".into());
+    case.list("nodes").push(gone);
     case.refuses(&["tools"], "its data may be on w3");
 }
 
@@ -202,13 +215,17 @@ fn the_user_chooses_between_copies_that_no_task_uses() {
 fn too_little_disk_space_is_refused() {
     let mut case = Case::new();
     case.host("w1").free_bytes = 1_100_000_000;
-    case.refuses(&SHOP, "w1 has 1.1GB of free disk space, and the volumes need 1.");
+    case.refuses(&SHOP, "w1 has 1.1GB of free disk space, and the volumes and images need 1.");
 }
 
 #[test]
 fn other_writers_of_a_volume_are_refused() {
     let mut case = Case::new();
-    let backup = |is_writable: bool| json!({ "Names": ["/backup"], "Mounts": [{ "Name": "shop_data", "RW": is_writable }] });
+    let backup = |is_writable: bool| Container {
+        names: vec!["/backup".into()],
+        mounts: vec![Mount { name: "shop_data".into(), is_writable, ..Mount::default() }],
+        ..Container::default()
+    };
     case.host("w1").docker.containers.push(backup(false));
     case.accepts(&SHOP);
     case.host("w1").docker.containers.push(backup(true));
@@ -227,8 +244,9 @@ fn data_in_an_anonymous_volume_is_not_lost_in_silence() {
 #[test]
 fn a_volume_on_a_file_server_is_mounted_and_not_copied() {
     let mut case = Case::new();
-    let volume = case.host("w1").docker.volumes.iter_mut().find(|one| one["Name"] == "shop_data").unwrap();
-    volume["Options"] = json!({ "type": "nfs", "o": "addr=192.0.2.9", "device": ":/shop" });
+    let volume = case.host("w1").docker.volumes.iter_mut().find(|one| one.name == "shop_data").unwrap();
+    volume.options =
+        serde_json::from_value(json!({ "type": "nfs", "o": "addr=192.0.2.9", "device": ":/shop" })).unwrap();
     case.check(&SHOP, |swarm, plan| {
         assert_eq!((sources(swarm, &plan)[1].as_str(), plan.problems.len()), ("shop_data: ", 0));
         assert_eq!(plan.volumes[1].spec.options["device"], ":/shop");
@@ -291,7 +309,7 @@ fn work_that_has_ended_runs_again_and_a_running_job_is_awaited() {
     let mut case = Case::new();
     case.service("metrics")["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
     case.refuses(&["metrics"], "job metrics is running");
-    case.answers.tasks.clear();
+    case.list("tasks").clear();
     assert_eq!(case.accepts(&["metrics"]), "job metrics runs again after the move, and after --back");
     case.service("fragile")["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
     assert!(case.accepts(&["fragile"]).starts_with("service fragile has ended, and runs again"));
@@ -302,16 +320,16 @@ fn unsupported_settings_are_named() {
     let mut case = Case::new();
     case.service("metrics")["Spec"]["TaskTemplate"]["LogDriver"] = json!({ "Name": "awslogs" });
     case.refuses(&["metrics"], "awslogs");
-    let secret = case.answers.secrets.iter_mut().find(|one| one["Spec"]["Name"] == "api-key").unwrap();
+    let secret = case.list("secrets").iter_mut().find(|one| one["Spec"]["Name"] == "api-key").unwrap();
     secret["Spec"]["Templating"] = json!({ "Name": "golang" });
     case.refuses(&SHOP, "secret api-key: Docker does not reveal the template of a secret");
 }
 
 #[test]
 fn a_stopped_service_has_no_tasks_or_ports_and_is_restored_as_it_was() {
-    let case = Case::new();
-    for service in &case.answers.services {
-        let old = OldService::new(service, &case.answers.tasks);
+    let answers = Case::new().swarm().answers;
+    for service in &answers.services {
+        let old = OldService::new(service, &answers.tasks);
         let spec = old.stopped(&[], Stage::Stopped);
         assert!(items(&spec, "/EndpointSpec/Ports").is_empty());
         assert!(spec["Mode"]["Global"].is_object() || spec["Mode"]["Replicated"]["Replicas"] == 0);
@@ -319,17 +337,14 @@ fn a_stopped_service_has_no_tasks_or_ports_and_is_restored_as_it_was() {
             items(&spec, "/TaskTemplate/Placement/Constraints").last().unwrap(),
             "node.id==adopted-by-swarmd"
         );
-        let stopped = OldService::new(&json!({ "ID": old.id, "Spec": spec }), &[]);
+        let stopped = json!({ "ID": old.id, "Version": { "Index": 1 }, "Spec": spec });
+        let stopped = OldService::new(&serde_json::from_value::<answer::Service>(stopped).unwrap(), &[]);
         assert_eq!(stopped.running, old.running);
         let mut restored = stopped.restored();
         // Docker omits empty lists.
         restored["TaskTemplate"]["Placement"].as_object_mut().unwrap().retain(|_, value| *value != json!([]));
         assert_eq!(restored, old.spec);
-        assert_eq!(
-            items(&restored, "/EndpointSpec/Ports"),
-            items(service, "/Endpoint/Ports"),
-            "assigned ports stay"
-        );
+        assert_eq!(items(&restored, "/EndpointSpec/Ports"), service.endpoint.ports, "assigned ports stay");
     }
 }
 
@@ -376,13 +391,14 @@ fn only_services_without_volumes_may_return_to_docker_by_themselves() {
 
 #[test]
 fn images_of_registries_keep_their_digests_and_never_hide_their_tags() {
-    let json = json!({ "RepoDigests": ["reg.example:5000/shop@sha256:aa", "nginx@sha256:bb"] });
-    assert_eq!(pinned("reg.example:5000/shop", Some(&json)).unwrap(), "reg.example:5000/shop@sha256:aa");
+    let repo_digests = vec!["reg.example:5000/shop@sha256:aa".into(), "nginx@sha256:bb".into()];
+    let image = Image { repo_digests, ..Image::default() };
+    assert_eq!(pinned("reg.example:5000/shop", Some(&image)).unwrap(), "reg.example:5000/shop@sha256:aa");
     assert_eq!(
-        pinned("docker.io/library/nginx:1", Some(&json)).unwrap(),
+        pinned("docker.io/library/nginx:1", Some(&image)).unwrap(),
         "docker.io/library/nginx:1@sha256:bb"
     );
-    assert_eq!((pinned("built:1", Some(&json)), pinned("built:1", None)), (None, None));
+    assert_eq!((pinned("built:1", Some(&image)), pinned("built:1", None)), (None, None));
     assert_eq!(
         name_of_copy("reg.example:5000/shop:1@sha256:aa", "sha256:0123456789abcdef"),
         "reg.example:5000/shop:adopted-0123456789ab"

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Code;
 
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
-use super::{balancer, image, level, service};
+use super::{balancer, docker, image, level, service};
 use crate::client::Client;
 use crate::command::{address, backup, domain, node, volume};
 use crate::endpoint::Globals;
@@ -121,6 +121,8 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let former_leader = known.iter().find(|(_, manager)| leads(manager.as_ref())).map(|(node, _)| node.id);
     let end = (Instant::now() + limit).min(due + GRACE);
     let deadline = Deadline(watch::Sender::new(end + LONGEST));
+    let has_adopted = cluster.spec.as_ref().is_some_and(|spec| spec.adoption.is_some());
+    let hosts: Vec<Node> = known.iter().filter(|_| has_adopted).map(|(node, _)| node.clone()).collect();
     let nodes = async {
         let found = nodes(client, known, end).await;
         if found.as_ref().ok().is_none_or(|(nodes, has_leader)| has_outage(nodes, *has_leader)) {
@@ -129,7 +131,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         found
     };
     let place = async { backup::copies(client).await.err().unwrap_or_default() };
-    let (nodes, networks, alerts, closed, place, balancers, levels, images, services, unsaved) = tokio::join!(
+    let (nodes, networks, alerts, closed, place, balancers, levels, images, services, unsaved, doubled) = tokio::join!(
         nodes,
         settled_networks(client, &deadline),
         deadline.limit(alerts(client)),
@@ -140,6 +142,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         deadline.limit(image::findings(client)),
         deadline.limit(service::read(client)),
         deadline.limit(volume::schedule::obstacles(client, |_| true)),
+        deadline.limit(docker::findings(client, &hosts)),
     );
     let (nodes, has_leader) = nodes?;
     let has_new_leader =
@@ -173,7 +176,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     };
     Ok(Some((
         cluster,
-        [addresses, balancers, levels, images, services].into_iter().flatten().flatten().collect(),
+        [addresses, balancers, levels, images, services, doubled].into_iter().flatten().flatten().collect(),
     )))
 }
 

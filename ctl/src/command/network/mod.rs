@@ -6,6 +6,7 @@ mod connect;
 mod create;
 mod disconnect;
 mod exec;
+pub(super) mod firewall;
 mod inspect;
 mod ls;
 mod prune;

@@ -116,8 +116,14 @@ impl Dockerds {
             .push(json!({ "Id": id, "Name": self.get("m1", &format!("/networks/{id}"))["Name"] }));
         let host = |host: &&str| {
             let info = self.get(host, "/info");
+            let some = |json: &Value, keys: &[&str]| {
+                Value::from_iter(keys.iter().map(|key| (*key, json[key].clone())))
+            };
+            let mut known = some(&info, &["SecurityOptions", "DockerRootDir", "DefaultRuntime"]);
+            known["Swarm"] = some(&info["Swarm"], &["NodeID", "ControlAvailable"]);
             json!({
-                "info": { "Swarm": { "NodeID": info["Swarm"]["NodeID"] }, "SecurityOptions": info["SecurityOptions"] },
+                "info": known,
+                "images": self.get(host, "/images/json"),
                 "containers": self.get(host, "/containers/json"),
                 "volumes": self.get(host, "/system/df?type=volume")["Volumes"],
             })

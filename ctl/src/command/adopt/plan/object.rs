@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarm_gateway_model::request::{data, network};
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_types::data::DataKind;
 use swarm_types::network::NetworkSpec;
 use swarm_types::valid;
 
-use super::super::docker::{items, text};
-use super::super::old::{container_name, service_of};
+use super::super::answer::{Data, Network, Verbatim};
+use super::super::old::items;
 use super::{Plan, PlannedData, World};
 
 /// Option in which Docker reports the VXLAN IDs that it has allocated.
@@ -18,15 +17,15 @@ const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 pub(super) fn add(world: World<'_, '_>, moving: &[String], plan: &mut Plan<'_>) {
     let names: BTreeSet<String> = plan.services.iter().flat_map(|service| service.networks.clone()).collect();
-    for json in names.iter().filter_map(|name| world.swarm.network(name)) {
-        let name = text(json, "/Name");
+    for old in names.iter().filter_map(|name| world.swarm.network(name)) {
+        let name = old.name.as_str();
         if world
             .facts
             .is_some_and(|facts| facts.cluster.networks.iter().any(|one| one.spec.annotations.name == name))
         {
             continue;
         }
-        match network(json) {
+        match network(old) {
             Ok(spec) => add_network(world, spec, plan),
             Err(why) => plan
                 .problems
@@ -37,16 +36,16 @@ pub(super) fn add(world: World<'_, '_>, moving: &[String], plan: &mut Plan<'_>) 
     let answers = &world.swarm.answers;
     for (kind, all) in [(DataKind::Secret, &answers.secrets), (DataKind::Config, &answers.configs)] {
         let mut all = Vec::from_iter(all);
-        all.sort_by_key(|json| text(json, "/Spec/Name"));
-        all.into_iter().for_each(|json| add_data(world, kind, json, moving, plan));
+        all.sort_by_key(|old| old.spec.name.as_str());
+        all.into_iter().for_each(|old| add_data(world, kind, old, moving, plan));
     }
 }
 
-fn network(json: &Value) -> Result<NetworkSpec, String> {
-    if !text(json, "/ConfigFrom/Network").is_empty() {
+fn network(old: &Verbatim<Network>) -> Result<NetworkSpec, String> {
+    if old.has_config_on_hosts() {
         return Err("its settings are stored on each host".into());
     }
-    let mut spec = network::read(json.clone()).map_err(|e| e.to_string())?.spec;
+    let mut spec = network::read(old.json.clone()).map_err(|e| e.to_string())?.spec;
     spec.options.remove(VXLAN_IDS);
     valid::network(&spec).map_err(|e| e.to_string())?;
     Ok(spec)
@@ -69,13 +68,12 @@ fn add_network(world: World<'_, '_>, mut spec: NetworkSpec, plan: &mut Plan<'_>)
 
 fn note_containers(world: World<'_, '_>, networks: &BTreeSet<String>, plan: &mut Plan<'_>) {
     for host in world.facts.iter().flat_map(|facts| facts.hosts.values()) {
-        for container in host.docker.containers.iter().filter(|one| service_of(one).is_empty()) {
-            let is_attached =
-                |name: &&String| container["NetworkSettings"]["Networks"][name.as_str()].is_object();
+        for container in host.docker.containers.iter().filter(|one| one.service().is_none()) {
+            let is_attached = |name: &&String| container.network_settings.networks.contains_key(*name);
             plan.notes.extend(networks.iter().find(is_attached).map(|network| {
                 format!(
                     "container {} on {} stays in Docker, and no longer reaches the services on network {network}",
-                    container_name(container),
+                    container.name(),
                     host.node.description.hostname
                 )
             }));
@@ -84,8 +82,8 @@ fn note_containers(world: World<'_, '_>, networks: &BTreeSet<String>, plan: &mut
 }
 
 /// Secrets and configs that belong to no stack and no service move with the first stack, so that none is lost with the swarm.
-fn add_data(world: World<'_, '_>, kind: DataKind, json: &Value, moving: &[String], plan: &mut Plan<'_>) {
-    let (id, name) = (text(json, "/ID"), text(json, "/Spec/Name"));
+fn add_data(world: World<'_, '_>, kind: DataKind, old: &Data, moving: &[String], plan: &mut Plan<'_>) {
+    let (id, name) = (old.id.as_str(), old.spec.name.as_str());
     let (list, key) = match kind {
         DataKind::Secret => ("/TaskTemplate/ContainerSpec/Secrets", "SecretID"),
         DataKind::Config => ("/TaskTemplate/ContainerSpec/Configs", "ConfigID"),
@@ -95,7 +93,7 @@ fn add_data(world: World<'_, '_>, kind: DataKind, json: &Value, moving: &[String
     let users: Vec<&String> = users.map(|service| &service.unit).collect();
     let owner = services()
         .map(|service| &service.unit)
-        .find(|unit| json["Spec"]["Labels"][NAMESPACE_LABEL] == **unit);
+        .find(|unit| old.spec.labels.get(NAMESPACE_LABEL) == Some(*unit));
     let is_used = users.iter().any(|unit| moving.contains(unit));
     let exists = world.facts.is_some_and(|facts| {
         facts.cluster.data.iter().any(|one| one.kind == kind && one.spec.annotations.name == name)
@@ -104,10 +102,13 @@ fn add_data(world: World<'_, '_>, kind: DataKind, json: &Value, moving: &[String
     if !is_used && !is_spare {
         return;
     }
-    let converted = data::read(json["Spec"].clone()).map_err(|e| e.to_string()).and_then(|spec| match kind {
-        DataKind::Secret if spec.is_template => Err("Docker does not reveal the template of a secret".into()),
-        _ => Ok(spec),
-    });
+    let converted =
+        data::read(old.spec.json.clone()).map_err(|e| e.to_string()).and_then(|spec| match kind {
+            DataKind::Secret if spec.is_template => {
+                Err("Docker does not reveal the template of a secret".into())
+            }
+            _ => Ok(spec),
+        });
     let kind_name = kind.as_str();
     match converted {
         Ok(spec) => plan.data.push(PlannedData { kind, docker_id: id.to_owned(), spec }),

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::node::{Availability, Node, NodeState};
+use swarm_types::task::TaskSpec;
 use swarm_types::task::placement::{Constraint, Subject};
 
-use super::super::docker::text;
 use super::super::site::Facts;
 use super::{Plan, PlannedService, World};
 
@@ -122,8 +122,8 @@ fn constrain(world: World<'_, '_>, service: &mut PlannedService<'_>, plan: &mut 
 /// Checks that every host on which the services run or have data can be reached.
 fn check_hosts(world: World<'_, '_>, facts: &Facts, services: &[PlannedService<'_>], plan: &mut Plan<'_>) {
     let swarm = world.swarm;
-    let docker_port = swarm.answers.swarm["DataPathPort"].as_u64().filter(|port| *port > 0).unwrap_or(4789);
-    let own_port = u64::from(facts.settings.data_path_port);
+    let docker_port = Some(swarm.answers.swarm.data_path_port).filter(|port| *port > 0).unwrap_or(4789);
+    let own_port = facts.settings.data_path_port;
     if (own_port..=own_port + 1).contains(&docker_port) {
         plan.problems.push(format!(
             "both clusters use UDP port {docker_port} for their networks: create this one again with another --data-path-port"
@@ -133,10 +133,9 @@ fn check_hosts(world: World<'_, '_>, facts: &Facts, services: &[PlannedService<'
     for service in services {
         needed.extend(service.old.hosts().into_iter().chain(service.data_hosts.iter().cloned()));
         // A node that is down may still run the task that Docker has replaced.
-        let tasks = swarm.answers.tasks.iter().filter(|task| task["ServiceID"] == service.old.id);
-        let writers =
-            tasks.filter(|task| !service.data_hosts.is_empty() && task["Status"]["State"] == "running");
-        needed.extend(writers.map(|task| text(task, "/NodeID").to_owned()));
+        let tasks = swarm.answers.tasks.iter().filter(|task| task.service == service.old.id);
+        let writers = tasks.filter(|task| !service.data_hosts.is_empty() && task.is_running());
+        needed.extend(writers.map(|task| task.node.clone()));
     }
     for (id, node) in swarm.nodes.iter().filter(|(id, _)| needed.contains(*id)) {
         let name = &node.description.hostname;
@@ -164,6 +163,13 @@ fn with_labels(facts: &Facts, plan: &Plan<'_>) -> BTreeMap<String, Node> {
     nodes
 }
 
+/// Returns a kind of generic resource, such as a GPU, of which a task needs more than a node has.
+fn lacking<'a>(task: &'a TaskSpec, node: &Node) -> Option<&'a String> {
+    let is_short =
+        |(kind, count): &(&String, &u64)| node.description.generic.get(*kind).unwrap_or(&0) < count;
+    task.generic.iter().find(is_short).map(|(kind, _)| kind)
+}
+
 /// Returns why a service that runs in Docker would not start.
 fn check_nodes(
     facts: &Facts,
@@ -176,6 +182,10 @@ fn check_nodes(
             Some(format!("does not meet the constraint {constraint}"))
         } else if node.spec.availability != Availability::Active {
             Some("is not active".to_owned())
+        } else if let Some(kind) = lacking(task, node) {
+            Some(format!(
+                "has too few resources of the kind {kind}: declare them with `swarmd --generic-resource`"
+            ))
         } else {
             let is_denied = task.container.needs_privileges() && !node.description.allows_host_access;
             is_denied.then(|| "needs `swarmd --allow-host-access`".to_owned())

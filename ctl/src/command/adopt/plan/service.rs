@@ -5,18 +5,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_gateway_model::request::service;
-use swarm_types::container::MountKind;
-use swarm_types::defaults::DOCKER_SOCKETS;
+use swarm_types::cluster::adoption::replace_socket;
+use swarm_types::container::{Mount, MountKind};
+use swarm_types::defaults::SOCKET;
 use swarm_types::network::Network;
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::policy::RestartCondition;
 use swarm_types::valid;
 
-use super::super::docker::text;
-use super::super::old::OldService;
+use super::super::old::{OldService, Swarm, text};
 use super::{Plan, PlannedService, World};
 
-const OWN_SOCKET: &str = "/run/swarmd.sock";
 /// Paths that every host has, and whose content is not the data of a service.
 const SYSTEM_PATHS: [&str; 8] = [
     "/proc",
@@ -26,12 +25,12 @@ const SYSTEM_PATHS: [&str; 8] = [
     "/etc/timezone",
     "/etc/ssl/certs",
     "/usr/share/zoneinfo",
-    OWN_SOCKET,
+    SOCKET,
 ];
 
 pub(super) fn add<'a>(world: World<'a, '_>, old: &'a OldService, plan: &mut Plan<'a>) {
     let name = &old.name;
-    let (mut spec, networks) = match convert(world, old) {
+    let (mut spec, networks) = match convert(world.swarm, old) {
         Ok(converted) => converted,
         Err(why) => {
             return plan.problems.push(format!("service {name}: {why}. Change the service in Docker first"));
@@ -39,16 +38,10 @@ pub(super) fn add<'a>(world: World<'a, '_>, old: &'a OldService, plan: &mut Plan
     };
     plan.notes
         .extend(service::warnings(&old.spec).iter().map(|warning| format!("service {name}: {warning}")));
-    let mut has_bind_data = false;
-    let mounts = Arc::make_mut(&mut spec.task).container.mounts.iter_mut();
-    for mount in mounts.filter(|mount| matches!(mount.kind, MountKind::Bind { .. })) {
-        // That path leads to Docker as long as it is installed, where the services are stopped.
-        if DOCKER_SOCKETS.contains(&mount.source.as_str()) {
-            plan.notes.push(format!("service {name} gets {OWN_SOCKET} in place of Docker's socket"));
-            mount.source = OWN_SOCKET.into();
-        }
-        has_bind_data |= !SYSTEM_PATHS.iter().any(|path| Path::new(&mount.source).starts_with(path));
+    if replace_socket(&mut spec) {
+        plan.notes.push(format!("service {name} gets {SOCKET} in place of Docker's socket"));
     }
+    let has_bind_data = spec.task.container.mounts.iter().any(is_data);
     match spec.mode {
         Mode::Replicated { replicas: 1.. }
             if old.running.is_empty() && spec.task.restart.condition != RestartCondition::Any =>
@@ -82,16 +75,22 @@ pub(super) fn add<'a>(world: World<'a, '_>, old: &'a OldService, plan: &mut Plan
     });
 }
 
+/// True for a bind mount with files of the service.
+pub(super) fn is_data(mount: &Mount) -> bool {
+    let is_system = SYSTEM_PATHS.iter().any(|path| Path::new(&mount.source).starts_with(path));
+    matches!(mount.kind, MountKind::Bind { .. }) && !is_system
+}
+
 /// Returns the spec, and the names of its networks.
-fn convert(world: World<'_, '_>, old: &OldService) -> Result<(ServiceSpec, Vec<String>), String> {
+pub(super) fn convert(swarm: &Swarm, old: &OldService) -> Result<(ServiceSpec, Vec<String>), String> {
     let (mut json, mut networks) = (old.spec.clone(), Vec::new());
     for list in ["/TaskTemplate/Networks", "/Networks"] {
         for attachment in json.pointer_mut(list).and_then(|list| list.as_array_mut()).into_iter().flatten() {
-            let Some(found) = world.swarm.network(text(attachment, "/Target")) else { continue };
+            let Some(found) = swarm.network(text(attachment, "/Target")) else { continue };
             let mut network =
                 Network { id: networks.len().to_string().as_str().into(), ..Network::default() };
-            network.spec.annotations.name = text(found, "/Name").into();
-            attachment["Target"] = found["Name"].clone();
+            network.spec.annotations.name = found.name.clone();
+            attachment["Target"] = found.name.as_str().into();
             networks.push(network);
         }
     }
@@ -113,7 +112,7 @@ fn convert(world: World<'_, '_>, old: &OldService) -> Result<(ServiceSpec, Vec<S
 
 fn has_active_task(world: World<'_, '_>, old: &OldService) -> bool {
     let mut tasks = world.swarm.answers.tasks.iter();
-    tasks.any(|task| task["ServiceID"] == old.id && task["Status"]["State"] == "running")
+    tasks.any(|task| task.service == old.id && task.is_running())
 }
 
 /// Returns the nodes on which a service runs, or else the one on which it ran last.
@@ -121,8 +120,7 @@ pub(super) fn last_hosts(world: World<'_, '_>, old: &OldService) -> BTreeSet<Str
     if !old.running.is_empty() {
         return old.hosts();
     }
-    let tasks = world.swarm.answers.tasks.iter().filter(|task| task["ServiceID"] == old.id);
-    let started = tasks.filter(|task| !text(task, "/Status/ContainerStatus/ContainerID").is_empty());
-    let last = started.max_by_key(|task| text(task, "/CreatedAt"));
-    last.map(|task| text(task, "/NodeID").to_owned()).into_iter().collect()
+    let tasks = world.swarm.answers.tasks.iter().filter(|task| task.service == old.id);
+    let last = tasks.filter(|task| task.container().is_some()).max_by_key(|task| &task.created_at);
+    last.map(|task| task.node.clone()).into_iter().collect()
 }

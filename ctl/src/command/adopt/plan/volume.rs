@@ -3,21 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::Value;
 use swarm_types::container::{Follow, MountKind, VolumeMount};
 use swarm_types::meta::Annotations;
 use swarm_types::service::Mode;
 use swarm_types::valid;
 use swarm_types::volume::VolumeSpec;
 
-use super::super::docker::{items, text};
-use super::super::old::{container_name, labels, service_of};
+use super::super::answer::{Container, Mount, Volume};
 use super::service::last_hosts;
 use super::{Plan, PlannedService, PlannedVolume, Source, World};
-use crate::output::human;
-
-/// Space that must stay free, for the writes during the copy.
-const RESERVE: u64 = 256 << 20;
 
 /// The mounts of one volume.
 #[derive(Default)]
@@ -48,10 +42,21 @@ pub(super) fn add(world: World<'_, '_>, plan: &mut Plan<'_>) {
             Err(why) => plan.problems.push(format!("volume {name}: {why}")),
         }
     }
-    check_space(world, plan);
     if !world.choices.discards_anonymous {
         check_anonymous(world, &all, plan);
     }
+}
+
+/// Returns the name of a volume with the placeholders that differ between tasks; none if it does not outlive its task.
+pub(super) fn template(source: &str, service: &str) -> Option<String> {
+    let template = source.replace(' ', "").replace("{{.Service.Name}}", service);
+    let is_temporary =
+        template.is_empty() || template.contains(".Task.ID") || template.contains(".Task.Name");
+    (!is_temporary).then_some(template)
+}
+
+pub(super) fn name_of_task(template: &str, slot: u64, hostname: &str) -> String {
+    template.replace("{{.Task.Slot}}", &slot.to_string()).replace("{{.Node.Hostname}}", hostname)
 }
 
 /// Adds the volumes of each task of a service, and of each missing one.
@@ -68,10 +73,7 @@ fn collect(
     };
     for (position, mount) in service.spec.task.container.mounts.iter().enumerate() {
         let MountKind::Volume(settings) = &mount.kind else { continue };
-        let template = mount.source.replace(' ', "").replace("{{.Service.Name}}", &service.old.name);
-        if template.is_empty() || template.contains(".Task.ID") || template.contains(".Task.Name") {
-            continue;
-        }
+        let Some(template) = template(&mount.source, &service.old.name) else { continue };
         if template.contains(".Task.Slot") && service.old.running.iter().any(|task| task.slot > slots) {
             return Err(format!(
                 "its slots are not numbered 1 to {slots}, so its tasks would get other volumes of {}",
@@ -84,8 +86,7 @@ fn collect(
         let possible =
             hosts.flat_map(|host| (slots.min(1)..=slots).map(move |slot| (slot, host.as_str(), false)));
         for (slot, host, is_running) in running.chain(possible) {
-            let name = template.replace("{{.Task.Slot}}", &slot.to_string());
-            let name = name.replace("{{.Node.Hostname}}", world.swarm.hostname(host));
+            let name = name_of_task(&template, slot, world.swarm.hostname(host));
             if name.contains("{{") {
                 return Err(format!(
                     "the name of volume {} would differ in this cluster: copy its data yourself",
@@ -103,16 +104,9 @@ fn collect(
 }
 
 /// Returns Docker's description of a volume on each host that has it.
-fn copies<'f>(world: World<'_, 'f>, name: &str) -> BTreeMap<&'f String, &'f Value> {
+fn copies<'f>(world: World<'_, 'f>, name: &str) -> BTreeMap<&'f String, &'f Volume> {
     let hosts = world.facts.into_iter().flat_map(|facts| &facts.hosts);
-    hosts
-        .filter_map(|(id, host)| Some((id, host.docker.volumes.iter().find(|one| one["Name"] == name)?)))
-        .collect()
-}
-
-/// Returns none if Docker could not measure the volume.
-fn size(volume: &Value) -> Option<u64> {
-    volume["UsageData"]["Size"].as_u64()
+    hosts.filter_map(|(id, host)| Some((id, host.docker.volume(name)?))).collect()
 }
 
 fn volume(
@@ -125,7 +119,7 @@ fn volume(
     // Docker ignores the settings of a mount if the volume exists.
     let existing = usage.hosts.iter().find_map(|host| copies.get(host)).or(copies.values().next());
     let (driver, options, labels) = match existing {
-        Some(json) => (text(json, "/Driver").to_owned(), labels(&json["Options"]), labels(&json["Labels"])),
+        Some(old) => (old.driver.clone(), old.options.clone(), old.labels.clone()),
         None => (usage.mount.driver.clone(), usage.mount.options.clone(), usage.mount.labels.clone()),
     };
     let annotations = Annotations { name: name.to_owned(), labels };
@@ -135,7 +129,7 @@ fn volume(
     if !volume.spec.options.is_empty() {
         return Ok(volume);
     }
-    let with_data = copies.iter().filter(|(_, json)| size(json) != Some(0));
+    let with_data = copies.iter().filter(|(_, old)| old.size() != Some(0));
     let with_data: BTreeSet<String> = with_data.map(|(host, _)| String::clone(host)).collect();
     let hosts = choose(world, name, usage, &with_data)?;
     if !with_data.is_subset(&hosts) {
@@ -144,9 +138,11 @@ fn volume(
     }
     volume.is_per_node |= hosts.len() > 1;
     for host in hosts {
-        let json = copies.get(&host);
-        let directory = json.map(|json| text(json, "/Mountpoint").to_owned()).unwrap_or_default();
-        volume.sources.push(Source { host, directory, bytes: json.and_then(|json| size(json)) });
+        let old = copies.get(&host);
+        let directory = old.map(|old| old.mountpoint.clone()).unwrap_or_default();
+        let allocated =
+            world.facts.and_then(|facts| facts.hosts.get(&host)?.allocated.get(&directory).copied());
+        volume.sources.push(Source { host, directory, bytes: allocated.or_else(|| old?.size()) });
     }
     let own = world
         .facts
@@ -225,18 +221,17 @@ fn tie(world: World<'_, '_>, usage: &Usage, volume: &PlannedVolume, plan: &mut P
 /// Returns why a volume cannot be copied or replaced.
 fn other_user(world: World<'_, '_>, volume: &PlannedVolume, plan: &Plan<'_>) -> Option<String> {
     let (facts, name) = (world.facts?, volume.spec.annotations.name.as_str());
-    let writes = |container: &&Value| {
-        items(container, "/Mounts").iter().any(|mount| mount["Name"] == name && mount["RW"] == true)
-            && !plan.services.iter().any(|service| service.old.id == service_of(container))
+    let writes = |container: &&Container| {
+        container.mounts.iter().any(|mount| mount.name == name && mount.is_writable)
+            && plan.service_of(container).is_none()
     };
     volume.sources.iter().find_map(|source| {
         let (host, hostname) = (facts.hosts.get(&source.host)?, world.swarm.hostname(&source.host));
-        let is_shifted = |option: &Value| option == "name=userns" || option == "name=rootless";
         if let Some(own) = facts.cluster.services.iter().find(|own| own.spec.uses_volume(&own.id, name)) {
             Some(format!("service {} of this cluster uses a volume with that name: remove it first", own.spec.annotations.name))
         } else if let Some(container) = host.docker.containers.iter().find(writes) {
-            Some(format!("container {} on {hostname} can write to it: stop that first", container_name(container)))
-        } else if items(&host.docker.info, "/SecurityOptions").iter().any(is_shifted) {
+            Some(format!("container {} on {hostname} can write to it: stop that first", container.name()))
+        } else if host.docker.info.remaps_users() {
             Some(format!("Docker on {hostname} remaps user IDs, so its files would have the wrong owners: import it yourself"))
         } else {
             source.directory.is_empty().then(|| format!("Docker on {hostname} does not list it: try again"))
@@ -244,40 +239,18 @@ fn other_user(world: World<'_, '_>, volume: &PlannedVolume, plan: &Plan<'_>) -> 
     })
 }
 
-fn check_space(world: World<'_, '_>, plan: &mut Plan<'_>) {
-    for (id, host) in world.facts.iter().flat_map(|facts| &facts.hosts) {
-        let sources =
-            plan.volumes.iter().flat_map(|volume| &volume.sources).filter(|source| source.host == *id);
-        let bytes: u64 = sources.filter_map(|source| source.bytes).sum();
-        let needed = bytes + bytes / 10 + RESERVE;
-        if bytes > 0 && (1..needed).contains(&host.free_bytes) {
-            plan.problems.push(format!(
-                "{} has {} of free disk space, and the volumes need {}: free up space, because Docker's data stays",
-                world.swarm.hostname(id),
-                human::size(host.free_bytes),
-                human::size(needed)
-            ));
-        }
-    }
-}
-
 fn check_anonymous(world: World<'_, '_>, named: &BTreeMap<String, Usage>, plan: &mut Plan<'_>) {
     let mut found = BTreeSet::new();
     for host in world.facts.iter().flat_map(|facts| facts.hosts.values()) {
         for container in &host.docker.containers {
-            let Some(service) = plan.services.iter().find(|one| one.old.id == service_of(container)) else {
-                continue;
+            let Some(service) = plan.service_of(container) else { continue };
+            // One that Docker could not measure may have data.
+            let has_data = |mount: &&Mount| {
+                let volume = host.docker.volume(&mount.name).filter(|_| !named.contains_key(&mount.name));
+                volume.is_some_and(|volume| volume.size().map_or(volume.is_plain(), |size| size > 0))
             };
-            let has_data = |mount: &&Value| {
-                !named.contains_key(text(mount, "/Name"))
-                    && host
-                        .docker
-                        .volumes
-                        .iter()
-                        .any(|one| one["Name"] == mount["Name"] && size(one) > Some(0))
-            };
-            let mounts = items(container, "/Mounts").iter().filter(has_data);
-            found.extend(mounts.map(|mount| (&service.old.name, text(mount, "/Destination"))));
+            let mounts = container.mounts.iter().filter(has_data);
+            found.extend(mounts.map(|mount| (service.old.name.clone(), &mount.destination)));
         }
     }
     plan.problems.extend(found.into_iter().map(|(service, path)| {

@@ -7,29 +7,27 @@ use serde_json::Value;
 use swarm_types::node::NodeState;
 use tokio::time::{Instant, sleep};
 
-use super::super::docker::{Docker, text};
-use super::super::old::{OldService, Stage, Swarm, container_name, running, service_of};
+use super::super::answer::{Service, Task, TaskState};
+use super::super::docker::Docker;
+use super::super::old::{OldService, Stage, Swarm, running};
 use super::super::plan::Plan;
 use super::super::site::Site;
 use super::{PAUSE, STOP_LIMIT};
 use crate::client::UPDATE_TRIES;
-use crate::docker_api::Route;
 use crate::error::{Failure, Outcome};
 use crate::output;
 
 /// Time for restored services to run.
 const START_LIMIT: Duration = Duration::from_secs(300);
-/// States of a task whose container runs, or may start.
-const ACTIVE: [&str; 6] = ["assigned", "accepted", "preparing", "ready", "starting", "running"];
 
 /// Replaces the spec of a service by what `change` makes of its current one. Docker refuses that if the service has changed since.
 async fn update(docker: &Docker, id: &str, change: impl Fn(&OldService) -> Outcome<Value>) -> Outcome {
     let mut tries = 0;
     loop {
         tries += 1;
-        let service = docker.get(&["services", id]).await?;
+        let service: Service = docker.get(&["services", id]).await?;
         let spec = change(&OldService::new(&service, &[]))?;
-        let route = Route::new(&["services", id, "update"]).with("version", &service["Version"]["Index"]);
+        let route = docker.route(&["services", id, "update"]).with("version", service.version.index);
         match docker.call(docker.api.post(route, &spec)).await {
             Err(failure) if tries < UPDATE_TRIES && failure.to_string().contains("out of sequence") => {}
             result => return result.map(drop),
@@ -86,26 +84,20 @@ pub(super) async fn await_stopped(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_
     Ok(())
 }
 
-fn is_active(swarm: &Swarm, task: &Value) -> bool {
-    let node = swarm.nodes.get(text(task, "/NodeID"));
-    ACTIVE.contains(&text(task, "/Status/State"))
-        && node.is_some_and(|node| node.status.state == NodeState::Ready)
+fn is_active(swarm: &Swarm, task: &Task) -> bool {
+    task.is_active() && swarm.nodes.get(&task.node).is_some_and(|node| node.status.state == NodeState::Ready)
 }
 
 /// Returns a task or container that may still write. The hosts are asked too, because a manager can lose track of a container.
 async fn find_active(swarm: &Swarm, plan: &Plan<'_>, site: &Site<'_>) -> Outcome<Option<String>> {
     let ids: Vec<&str> = plan.services.iter().map(|service| service.old.id.as_str()).collect();
     if let Some(task) = site.docker.tasks_of(&ids).await?.into_iter().find(|task| is_active(swarm, task)) {
-        return Ok(Some(format!(
-            "task {} on {}",
-            text(&task, "/ID"),
-            swarm.hostname(text(&task, "/NodeID"))
-        )));
+        return Ok(Some(format!("task {} on {}", task.id, swarm.hostname(&task.node))));
     }
-    let lists =
-        try_join_all(site.daemons.values().map(|daemon| daemon.list(&["containers", "json"]))).await?;
-    let container = lists.iter().flatten().find(|container| ids.contains(&service_of(container)));
-    Ok(container.map(|container| format!("container {}", container_name(container))))
+    let lists = try_join_all(site.daemons.values().map(Docker::containers)).await?;
+    let container =
+        lists.iter().flatten().find(|container| container.service().is_some_and(|id| ids.contains(&id)));
+    Ok(container.map(|container| format!("container {}", container.name())))
 }
 
 /// Records the progress of the move in the stopped services that are behind it.
@@ -133,14 +125,13 @@ pub(super) async fn restore(docker: &Docker, names: &[String]) -> Outcome {
 
 async fn restore_service(docker: &Docker, swarm: &Swarm, old: &OldService) -> Outcome {
     // Docker would start a task beside the one that is still stopping, with the same volume.
-    let is_stopping =
-        |task: &Value| is_active(swarm, task) && !["ready", "running"].contains(&text(task, "/DesiredState"));
+    let is_stopping = |task: &Task| is_active(swarm, task) && task.desired_state > TaskState::Running;
     let tasks = await_tasks(docker, old, "has not stopped", |tasks| !tasks.iter().any(is_stopping)).await?;
     if old.has_slot_data() {
-        let wanted = tasks.iter().filter(|task| task["DesiredState"] == "running").count();
+        let wanted = tasks.iter().filter(|task| task.desired_state == TaskState::Running).count();
         for slots in wanted.max(1)..old.running.len() {
             update(docker, &old.id, |current| Ok(current.partly_restored(slots, swarm))).await?;
-            let is_placed = |task: &&Value| task["DesiredState"] == "running" && is_active(swarm, task);
+            let is_placed = |task: &&Task| task.desired_state == TaskState::Running && is_active(swarm, task);
             await_tasks(docker, old, "does not run", |tasks| tasks.iter().filter(is_placed).count() >= slots)
                 .await?;
         }
@@ -174,8 +165,8 @@ async fn await_tasks(
     docker: &Docker,
     old: &OldService,
     problem: &str,
-    is_met: impl Fn(&[Value]) -> bool,
-) -> Outcome<Vec<Value>> {
+    is_met: impl Fn(&[Task]) -> bool,
+) -> Outcome<Vec<Task>> {
     let began = Instant::now();
     loop {
         let tasks = docker.tasks_of(&[&old.id]).await?;

@@ -2,19 +2,17 @@
 
 use std::io::IsTerminal;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE;
-use http::{HeaderValue, Method, Request, Response};
+use http::{Method, Response};
 use hyper::body::Incoming;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::progress::{Layers, line};
 use super::split;
-use crate::docker_api::{Body, DockerApi, Route, empty, objects, request};
+use crate::docker_api::{DockerApi, Route, empty, objects, request};
 use crate::error::{Failure, Outcome};
 use crate::flags::trust::TrustFlag;
 use crate::output;
-use crate::registry;
+use crate::registry::with_login;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image pull` pulls it on all nodes.")]
@@ -129,19 +127,6 @@ async fn pull_as(api: &DockerApi, (repository, tag): (&str, &str), platform: &st
         .with("platform", platform);
     let request = with_login(request(Method::POST, route, empty()), repository);
     progress(api.send(request).await?, shown).await
-}
-
-/// Adds the user's login for an image's registry to a request.
-pub(in crate::command::docker) fn with_login(mut request: Request<Body>, image: &str) -> Request<Body> {
-    if let Some(login) = registry::login_for(image) {
-        let login = match login.username.as_str() {
-            "<token>" => json!({"identitytoken": login.password}),
-            name => json!({"username": name, "password": login.password}),
-        };
-        let header = HeaderValue::try_from(URL_SAFE.encode(login.to_string())).expect("base64 is text");
-        request.headers_mut().insert("x-registry-auth", header);
-    }
-    request
 }
 
 /// Prints the messages in an answer. Fails if one of them is an error.

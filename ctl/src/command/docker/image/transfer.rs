@@ -10,13 +10,14 @@ use serde_json::Value;
 use swarm_gateway_model::platform::fits;
 use tokio_util::io::ReaderStream;
 
-use super::pull::{Shown, progress, with_login};
+use super::pull::{Shown, progress};
 use super::{check_platform, of_platform, split};
 use crate::container::export;
 use crate::docker_api::{Body, DockerApi, Route, empty, request, streamed};
 use crate::error::{Failure, Outcome};
 use crate::flags::trust::TrustFlag;
 use crate::output;
+use crate::registry::with_login;
 
 #[derive(Debug, clap::Args)]
 #[command(

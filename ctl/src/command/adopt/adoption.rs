@@ -1,0 +1,110 @@
+//! Keeps the cluster's record of the adopted stacks and ports, and finds those that run in Docker again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt;
+use swarm_types::cluster::adoption::{self, AdoptedPort, Adoption, stack_of};
+use swarm_types::network::endpoint::Protocol;
+use swarm_types::node::Node;
+
+use super::docker::Docker;
+use super::old::Swarm;
+use super::site::{AT_ONCE, Site};
+use crate::client::Client;
+use crate::command::service;
+use crate::command::swarm::settings;
+use crate::docker_api::Dockerd;
+use crate::error::Outcome;
+use crate::output;
+
+/// Time in which Docker's other hosts add the rules of its mesh, once a task runs.
+const MESH_DELAY: Duration = Duration::from_secs(3);
+
+fn ports(swarm: &Swarm, names: &[String]) -> BTreeSet<AdoptedPort> {
+    let ports = swarm.services_of(names).into_iter().flat_map(|service| service.ports());
+    ports.filter_map(|port| AdoptedPort::of(&port)).collect()
+}
+
+/// Adds stacks, before they are deployed, so that their ports are never published without their rules.
+pub(super) async fn add(site: &Site<'_>, swarm: &Swarm, names: &[String]) -> Outcome {
+    let is_older = |node: &&Node| {
+        !node.description.engine_version.is_empty() && node.description.container_level < adoption::LEVEL
+    };
+    if let Some(node) = site.facts.nodes.iter().find(is_older) {
+        output::warnings(&[format!(
+            "{} runs an older swarmd, so ports and Docker's socket are treated as those of other services: upgrade it, and repeat \
+             this command",
+            node.description.hostname
+        )]);
+        return Ok(());
+    }
+    let ports = ports(swarm, names);
+    settings::change(&site.client, |spec| {
+        let adoption = spec.adoption.get_or_insert_default();
+        adoption.stacks.extend(names.iter().cloned());
+        adoption.ports.extend(&ports);
+        adoption.docker_socket.clone_from(&site.docker.socket);
+    })
+    .await
+}
+
+/// Removes stacks that run in Docker again. A port stays while a service of this cluster publishes it.
+pub(super) async fn remove(client: &Client, swarm: &Swarm, names: &[String]) -> Outcome {
+    let stored = settings::read(client).await?.adoption.unwrap_or_default();
+    if !names.iter().any(|name| stored.stacks.contains(name)) {
+        return Ok(());
+    }
+    let mut ports = ports(swarm, names);
+    for service in service::list(client).await? {
+        for port in
+            service.spec.endpoint.ports.iter().chain(&service.endpoint.ports).filter_map(AdoptedPort::of)
+        {
+            ports.remove(&port);
+        }
+    }
+    // The nodes then delete the flows of these ports, so that those of steady senders begin anew under Docker's rules.
+    if ports.iter().any(|port| port.protocol == Protocol::Udp) {
+        tokio::time::sleep(MESH_DELAY).await;
+    }
+    settings::change(client, |spec| {
+        let adoption = spec.adoption.get_or_insert_default();
+        adoption.stacks.retain(|stack| !names.contains(stack));
+        adoption.ports.retain(|port| !ports.contains(port));
+    })
+    .await
+}
+
+/// A stack of this cluster that has containers in Docker too.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::command) struct InBoth {
+    pub(in crate::command) stack: String,
+    pub(in crate::command) host: String,
+}
+
+/// Returns the adopted stacks that run in both clusters. Hosts without a running Docker have none, and only admins may ask.
+pub(in crate::command) async fn in_both(
+    client: &Client,
+    adoption: &Adoption,
+    nodes: &[Node],
+) -> BTreeSet<InBoth> {
+    if adoption.stacks.is_empty() {
+        return BTreeSet::new();
+    }
+    let services = service::list(client).await.unwrap_or_default();
+    let deployed: BTreeSet<&str> =
+        services.iter().map(|service| stack_of(&service.spec.annotations)).collect();
+    let of_node = async |node: &Node| {
+        let (host, api) = (&node.description.hostname, client.node_api(node.id.as_str()));
+        let dockerd =
+            Dockerd { socket: adoption.docker_socket.clone(), node: Some(api), only_if_running: true };
+        let containers =
+            async { Docker::connect(dockerd, host).await?.containers().await }.await.unwrap_or_default();
+        let stacks = containers.iter().filter_map(|container| container.stack());
+        let doubled =
+            stacks.filter(|stack| adoption.stacks.contains(*stack) && deployed.contains(stack.as_str()));
+        Vec::from_iter(doubled.map(|stack| InBoth { stack: stack.clone(), host: host.clone() }))
+    };
+    let found: Vec<_> = futures::stream::iter(nodes).map(of_node).buffer_unordered(AT_ONCE).collect().await;
+    found.into_iter().flatten().collect()
+}

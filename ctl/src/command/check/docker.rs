@@ -1,0 +1,91 @@
+//! What Docker leaves on the hosts: stacks that run there again, and ports that its chain `DOCKER-USER` closes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_proto::v1::ListNetworksRequest;
+use swarm_types::cluster::adoption::{self, AdoptedPort};
+use swarm_types::network::Network;
+use swarm_types::network::endpoint::{Port, PublishMode};
+use swarm_types::network::firewall_check::{CheckedPort, FirewallCheck};
+use swarm_types::node::{Node, NodeState};
+
+use super::finding::{Cluster, Finding, Verdict};
+use crate::client::Client;
+use crate::command::adopt::adoption::{InBoth, in_both};
+use crate::command::network::firewall;
+use crate::command::service;
+use crate::command::swarm::settings;
+use crate::error::Outcome;
+use crate::output;
+
+/// Time limit for the notes about closed ports.
+const LIMIT: Duration = Duration::from_secs(5);
+
+/// Returns a finding for each adopted stack and host on which Docker runs it too.
+pub(super) async fn findings(client: &Client, nodes: &[Node]) -> Vec<Finding> {
+    let Ok(Some(adoption)) = settings::read(client).await.map(|spec| spec.adoption) else {
+        return Vec::new();
+    };
+    let finding = |InBoth { stack, host }| Finding {
+        check: "adoption",
+        result: Verdict::Wrong,
+        node: host,
+        found: format!(
+            "{stack} runs in both clusters: Docker has started it again, with the data from before the move"
+        ),
+        remedy: format!(
+            "remove it from Docker (`docker stack rm {stack}` or `docker service rm {stack}`), and deploy only with swarmctl"
+        ),
+    };
+    in_both(client, &adoption, nodes).await.into_iter().map(finding).collect()
+}
+
+/// Names the ports that the chain closes, except adopted ones. That may be intended, so it fails no check.
+pub(super) async fn print_closed_ports(client: &Client, cluster: &Cluster) {
+    if let Ok(Ok(notes)) = tokio::time::timeout(LIMIT, Box::pin(closed_ports(client, cluster))).await {
+        notes.iter().for_each(|note| output::note(note));
+    }
+}
+
+async fn closed_ports(client: &Client, cluster: &Cluster) -> Outcome<Vec<String>> {
+    let can_answer = |node: &&Node| {
+        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
+    };
+    let nodes: Vec<&Node> = cluster.nodes.iter().map(|facts| &facts.node).filter(can_answer).collect();
+    if nodes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let adopted = settings::read(client).await?.adoption.unwrap_or_default().ports;
+    let mut ports: BTreeMap<Port, String> = BTreeMap::new();
+    for service in service::list(client).await? {
+        let on_hosts = service.spec.endpoint.ports.iter().filter(|port| port.mode == PublishMode::Host);
+        let is_own = |port: &&Port| AdoptedPort::of(port).is_some_and(|port| !adopted.contains(&port));
+        let own = service.endpoint.ports.iter().chain(on_hosts).filter(is_own);
+        ports.extend(own.map(|port| (*port, service.spec.annotations.name.clone())));
+    }
+    let networks = client.control().list_networks(ListNetworksRequest {}).await?.into_inner().networks;
+    let networks: Vec<Network> = networks.into_iter().map(Network::try_from).collect::<Result<_, _>>()?;
+    let check = FirewallCheck {
+        ports: ports.keys().map(|port| CheckedPort { port: *port, docker_bridge: None }).collect(),
+        ingress: firewall::ingress_subnets(&networks),
+    };
+    let answers = join_all(nodes.iter().map(|node| firewall::check(client, node, &check))).await;
+    let mut hosts: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for (node, changes) in nodes.iter().zip(answers) {
+        for change in changes.unwrap_or_default() {
+            let Some((port, service)) = ports.iter().nth(change.port) else { continue };
+            let (number, protocol) = (port.published, port.protocol.as_str());
+            let text = format!(
+                "DOCKER-USER closes port {number}/{protocol} of service {service} for the clients that {} drops",
+                change.rule
+            );
+            hosts.entry(text).or_default().insert(node.display_name());
+        }
+    }
+    Ok(hosts
+        .into_iter()
+        .map(|(text, hosts)| format!("Note: on {}, {text}.", Vec::from_iter(hosts).join(", ")))
+        .collect())
+}
