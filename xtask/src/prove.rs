@@ -2,6 +2,7 @@
 //!
 //! To add one, add a row to [`PROOFS`].
 
+mod adopt;
 mod docker;
 mod fuzz;
 mod quick_start;
@@ -96,9 +97,14 @@ const PROOFS: &[Proof] = &[
         run: |_, _| docker::conformance(),
     },
     Proof {
-        name: "adopt",
+        name: "adopt/hosts",
         about: "three stacks move from a Docker 28 swarm and back, with kills; needs its `dockerd` in PATH, and Postgres",
         run: |_, _| docker::adopt(),
+    },
+    Proof {
+        name: "adopt/machines",
+        about: "no port opens in a move from Debian's Docker with ufw and DOCKER-USER, nor at a boot without it",
+        run: |options, name| options.on_machines(name, adopt::run),
     },
     Proof {
         name: "properties",

@@ -19,6 +19,7 @@ cargo xtask machine [--dir DIR] COMMAND
     --debian 12|13     [default: 12]
     --arch amd64|arm64 [default: that of this machine]
     --fs ext4|xfs|btrfs  root file system [default: ext4]
+    --docker           with Debian's Docker
   install NAME PATH    installs a .deb, or one that is made of the programs in a directory such as target/debug
   run NAME COMMAND...  runs a shell command as root, with this terminal's input and output
   put NAME FILE...     copies files to /root
@@ -65,6 +66,7 @@ fn up(network: &Network, words: &[&str]) -> Result<()> {
             "--debian" => system.release = value()?.parse().context("read --debian")?,
             "--arch" => system.architecture = Architecture::parse(value()?)?,
             "--fs" => system.file_system = FileSystem::parse(value()?)?,
+            "--docker" => system.has_docker = true,
             _ if word.starts_with('-') => bail!("unknown argument {word}\n\n{HELP}"),
             _ => names.push(word),
         }

@@ -22,6 +22,8 @@ pub struct System {
     /// While the CPU works, the clock advances with its instructions instead of with real time. A busy host then causes no
     /// timeouts in the machine. Not for clusters: the clocks of their machines would drift apart.
     pub has_own_time: bool,
+    /// Debian's own Docker is installed, and starts at boot.
+    pub has_docker: bool,
 }
 
 /// The root file system.
@@ -62,6 +64,7 @@ impl System {
         architecture: Architecture::HOST,
         file_system: FileSystem::Ext4,
         has_own_time: false,
+        has_docker: false,
     };
     pub const DEBIAN_13: System = System { release: 13, ..Self::DEBIAN_12 };
 
@@ -81,8 +84,13 @@ impl System {
             package::install(package::FOREIGN_SYSTEM)?;
         }
         let architecture = self.architecture.debian();
-        let name = format!("debian{}-{architecture}", self.release);
-        self.disk(&cache::directory(&name, include_str!("system.sh"), &[suite, architecture])?)
+        let (suffix, packages) = match self.has_docker {
+            false => ("", ""),
+            true if self.release == 12 => ("-docker", "docker.io,busybox-static"),
+            true => ("-docker", "docker.io,docker-cli,busybox-static"),
+        };
+        let name = format!("debian{}-{architecture}{suffix}", self.release);
+        self.disk(&cache::directory(&name, include_str!("system.sh"), &[suite, architecture, packages])?)
     }
 
     fn disk(self, directory: &Path) -> Result<PathBuf> {

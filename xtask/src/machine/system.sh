@@ -1,13 +1,13 @@
 #!/bin/sh
-# Installs the Debian system of a test machine: `system.sh DIR SUITE ARCHITECTURE`. Writes to DIR: root/ (the file tree), kernel,
-# initrd and key (the SSH key of root). Mount options, control groups, sysctls and AppArmor keep Debian's defaults.
+# Installs the Debian system of a test machine: `system.sh DIR SUITE ARCHITECTURE [PACKAGES]`. Writes to DIR: root/ (the file
+# tree), kernel, initrd and key (the SSH key of root). Mount options, control groups, sysctls and AppArmor keep Debian's defaults.
 set -eu
 cd "$1"
 suite=$2 architecture=$3
 root=$PWD/root
 
 packages=systemd,systemd-sysv,udev,dbus,kmod,apparmor,iproute2,nftables,procps,e2fsprogs,xfsprogs,btrfs-progs
-packages=$packages,openssh-server,openssl,curl,ca-certificates
+packages=$packages,openssh-server,openssl,curl,ca-certificates${4:+,$4}
 if [ "$architecture" = "$(dpkg --print-architecture)" ]; then
     # Needs Python, which takes minutes to install under emulation.
     packages=$packages,ufw
