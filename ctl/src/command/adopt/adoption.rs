@@ -1,12 +1,13 @@
-//! Keeps the cluster's record of the adopted stacks and ports, and finds those that run in Docker again.
+//! Keeps the cluster's record of the adopted stacks and ports, and finds stacks that run in both clusters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
-use swarm_types::cluster::adoption::{self, AdoptedPort, Adoption, stack_of};
+use swarm_types::cluster::adoption::{self, AdoptedPort, stack_of};
 use swarm_types::network::endpoint::Protocol;
-use swarm_types::node::Node;
+use swarm_types::node::{Node, NodeState};
+use tokio::time::timeout;
 
 use super::docker::Docker;
 use super::old::Swarm;
@@ -20,6 +21,8 @@ use crate::output;
 
 /// Time in which Docker's other hosts add the rules of its mesh, once a task runs.
 const MESH_DELAY: Duration = Duration::from_secs(3);
+/// Time limit for the list of a host's containers in `check`.
+const LIST_LIMIT: Duration = Duration::from_secs(5);
 
 fn ports(swarm: &Swarm, names: &[String]) -> BTreeSet<AdoptedPort> {
     let ports = swarm.services_of(names).into_iter().flat_map(|service| service.ports());
@@ -82,29 +85,27 @@ pub(in crate::command) struct InBoth {
     pub(in crate::command) host: String,
 }
 
-/// Returns the adopted stacks that run in both clusters. Hosts without a running Docker have none, and only admins may ask.
-pub(in crate::command) async fn in_both(
-    client: &Client,
-    adoption: &Adoption,
-    nodes: &[Node],
-) -> BTreeSet<InBoth> {
-    if adoption.stacks.is_empty() {
-        return BTreeSet::new();
-    }
-    let services = service::list(client).await.unwrap_or_default();
-    let deployed: BTreeSet<&str> =
-        services.iter().map(|service| stack_of(&service.spec.annotations)).collect();
+/// Returns the stacks that run in both clusters. `socket`: Docker's. Hosts without a running Docker have none, and only admins may ask.
+pub(in crate::command) async fn in_both(client: &Client, socket: &str, nodes: &[Node]) -> BTreeSet<InBoth> {
+    // Older nodes would let systemd start Docker for the call.
+    let can_answer = |node: &&Node| {
+        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
+    };
     let of_node = async |node: &Node| {
         let (host, api) = (&node.description.hostname, client.node_api(node.id.as_str()));
-        let dockerd =
-            Dockerd { socket: adoption.docker_socket.clone(), node: Some(api), only_if_running: true };
+        let dockerd = Dockerd { socket: socket.to_owned(), node: Some(api), only_if_running: true };
+        let list = async { Docker::connect(dockerd, host).await?.containers().await };
         let containers =
-            async { Docker::connect(dockerd, host).await?.containers().await }.await.unwrap_or_default();
+            timeout(LIST_LIMIT, Box::pin(list)).await.ok().and_then(Result::ok).unwrap_or_default();
         let stacks = containers.iter().filter_map(|container| container.stack());
-        let doubled =
-            stacks.filter(|stack| adoption.stacks.contains(*stack) && deployed.contains(stack.as_str()));
-        Vec::from_iter(doubled.map(|stack| InBoth { stack: stack.clone(), host: host.clone() }))
+        Vec::from_iter(stacks.map(|stack| InBoth { stack: stack.clone(), host: host.clone() }))
     };
-    let found: Vec<_> = futures::stream::iter(nodes).map(of_node).buffer_unordered(AT_ONCE).collect().await;
-    found.into_iter().flatten().collect()
+    let nodes = futures::stream::iter(nodes.iter().filter(can_answer));
+    let found: Vec<_> = nodes.map(of_node).buffer_unordered(AT_ONCE).collect().await;
+    let mut found: BTreeSet<InBoth> = found.into_iter().flatten().collect();
+    if !found.is_empty() {
+        let services = service::list(client).await.unwrap_or_default();
+        found.retain(|one| services.iter().any(|service| stack_of(&service.spec.annotations) == one.stack));
+    }
+    found
 }

@@ -1,11 +1,12 @@
-//! What Docker leaves on the hosts: stacks that run there again, and ports that its chain `DOCKER-USER` closes.
+//! What Docker leaves on the hosts: stacks that run there too, and ports that its chain `DOCKER-USER` closes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_proto::v1::ListNetworksRequest;
+use swarm_proto::v1::{self, ListNetworksRequest};
 use swarm_types::cluster::adoption::{self, AdoptedPort};
+use swarm_types::defaults::DOCKER_SOCKETS;
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::firewall_check::{CheckedPort, FirewallCheck};
@@ -23,23 +24,24 @@ use crate::output;
 /// Time limit for the notes about closed ports.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Returns a finding for each adopted stack and host on which Docker runs it too.
-pub(super) async fn findings(client: &Client, nodes: &[Node]) -> Vec<Finding> {
-    let Ok(Some(adoption)) = settings::read(client).await.map(|spec| spec.adoption) else {
-        return Vec::new();
-    };
+/// Returns a finding for each stack and host on which Docker runs it too. `adoption`: that of the cluster's settings.
+pub(super) async fn findings(
+    client: &Client,
+    adoption: Option<&v1::Adoption>,
+    nodes: &[Node],
+) -> Vec<Finding> {
+    let stored = adoption.map(|adoption| adoption.docker_socket.as_str());
+    let socket = stored.filter(|path| !path.is_empty()).unwrap_or(DOCKER_SOCKETS[0]);
     let finding = |InBoth { stack, host }| Finding {
         check: "adoption",
         result: Verdict::Wrong,
         node: host,
-        found: format!(
-            "{stack} runs in both clusters: Docker has started it again, with the data from before the move"
-        ),
+        found: format!("{stack} runs in both clusters, this one and Docker Swarm, each with its own volumes"),
         remedy: format!(
-            "remove it from Docker (`docker stack rm {stack}` or `docker service rm {stack}`), and deploy only with swarmctl"
+            "remove it from the one that does not have the current data; after a move, with `docker stack rm {stack}`"
         ),
     };
-    in_both(client, &adoption, nodes).await.into_iter().map(finding).collect()
+    in_both(client, socket, nodes).await.into_iter().map(finding).collect()
 }
 
 /// Names the ports that the chain closes, except adopted ones. That may be intended, so it fails no check.

@@ -121,8 +121,8 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let former_leader = known.iter().find(|(_, manager)| leads(manager.as_ref())).map(|(node, _)| node.id);
     let end = (Instant::now() + limit).min(due + GRACE);
     let deadline = Deadline(watch::Sender::new(end + LONGEST));
-    let has_adopted = cluster.spec.as_ref().is_some_and(|spec| spec.adoption.is_some());
-    let hosts: Vec<Node> = known.iter().filter(|_| has_adopted).map(|(node, _)| node.clone()).collect();
+    let adoption = cluster.spec.as_ref().and_then(|spec| spec.adoption.as_ref());
+    let hosts: Vec<Node> = known.iter().map(|(node, _)| node.clone()).collect();
     let nodes = async {
         let found = nodes(client, known, end).await;
         if found.as_ref().ok().is_none_or(|(nodes, has_leader)| has_outage(nodes, *has_leader)) {
@@ -142,7 +142,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         deadline.limit(image::findings(client)),
         deadline.limit(service::read(client)),
         deadline.limit(volume::schedule::obstacles(client, |_| true)),
-        deadline.limit(docker::findings(client, &hosts)),
+        deadline.limit(docker::findings(client, adoption, &hosts)),
     );
     let (nodes, has_leader) = nodes?;
     let has_new_leader =
