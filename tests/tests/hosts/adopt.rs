@@ -290,7 +290,9 @@ impl Site<'_> {
     fn a_stack_in_both_clusters_is_reported(&self) {
         let has_finding = || self.hosts.ctl("m1", "check").out.contains("front runs in both clusters");
         assert!(!has_finding());
-        let file = self.hosts.scratch().join("front.yaml");
+        // Without the port, which Docker could not bind.
+        let file = self.hosts.scratch().join("again.yaml");
+        std::fs::write(&file, "services: {more: {image: 'demo:1'}}").unwrap();
         self.docker
             .ok("m1", &format!("stack deploy --detach --resolve-image never -c {} front", file.display()));
         until("check reports the stack", has_finding);
@@ -420,13 +422,25 @@ impl Site<'_> {
                 format!("tools_queue.{slot} {}\n", before[slot])
             );
         }
-        // The team's own file has none of the constraints that the move has added.
-        h.ok("m1", &format!("stack deploy -c {} tools", h.scratch().join("tools.yaml").display()));
-        h.ok("m1", "service restart tools_files");
-        assert_eq!(h.ok("m1", "exec tools_files cat /notes/origin"), format!("tools_files {}\n", before[0]));
+        self.the_original_file_deploys(before[0]);
         self.until_page("w1", port.try_into().unwrap(), "");
         h.ok("m1", "service scale tools_report=1");
         assert_eq!(h.ok("m1", "exec tools_report cat /reports/origin"), "w2\n");
+    }
+
+    /// The team's own file has none of the constraints that the move has added. `host`: that of `tools_files`.
+    fn the_original_file_deploys(&self, host: &str) {
+        let (h, (name, content)) = (self.hosts, SECRETS[2]);
+        std::fs::write(h.scratch().join(name), content).unwrap();
+        let mut deploy =
+            h.ctl_command("m1", &format!("stack deploy -c {}/tools.yaml tools", h.scratch().display()));
+        deploy.env("PWD", h.scratch());
+        let result = run(deploy, Duration::from_secs(120));
+        println!("{result}");
+        assert_eq!(result.code, 0);
+        std::fs::remove_file(h.scratch().join(name)).unwrap();
+        h.ok("m1", "service restart tools_files");
+        assert_eq!(h.ok("m1", "exec tools_files cat /notes/origin"), format!("tools_files {host}\n"));
     }
 
     fn the_way_back_needs_no_cluster(&self) {

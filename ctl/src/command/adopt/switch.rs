@@ -208,7 +208,8 @@ async fn await_running(client: &Client, old: &[&OldService], patience: Duration)
         id: service.id.to_string(),
         name: service.spec.annotations.name,
         depends_on: Vec::new(),
-        wait: Wait { is_new: true, patience, ..Wait::default() },
+        // The command prints its own ways out.
+        wait: Wait { is_new: true, is_undone_with_stack: true, patience, ..Wait::default() },
     };
     let services = service::list(client).await?.into_iter().filter(has_run).map(followed).collect();
     progress::follow_all(client, services, &WaitFlags { detach: false, quiet: false }).await
