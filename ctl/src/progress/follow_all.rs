@@ -96,11 +96,7 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
                     continue;
                 }
             }
-            match &result.outcome {
-                Ok(()) => order.converge(at, Instant::now()),
-                Err(_) if result.is_held => order.hold(at),
-                Err(_) => order.fail(at),
-            }
+            record(&mut order, at, &result);
             // The services that it has held back can start now.
             if was_restarting && result.outcome.is_ok() {
                 for held in dependents(services, &service.name) {
@@ -136,6 +132,14 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
         }
     }
     several.finish()
+}
+
+fn record(order: &mut StartOrder, at: usize, result: &Ended) {
+    match &result.outcome {
+        Ok(()) => order.converge(at, Instant::now()),
+        Err(_) if result.is_held => order.hold(at),
+        Err(_) => order.fail(at),
+    }
 }
 
 /// Removes the next result to report. The watches of a failed service and of those that it holds back end in any order, so

@@ -148,11 +148,8 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let has_new_leader =
         nodes.iter().any(|facts| leads(facts.manager.as_ref()) && Some(facts.node.id) != former_leader);
     let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
-    let services = if has_leader {
-        services.unwrap_or_else(|| Err(LATE.to_owned()))
-    } else {
-        Err("needs a leader".into())
-    };
+    let services = services.unwrap_or_else(|| Err(LATE.to_owned()));
+    let services = if has_leader { services } else { Err("needs a leader".into()) };
     let services = Some(service::findings(services, alerts.as_ref().ok()));
     let level = response.level.map_or(0, |level| level.level);
     // The first address raises the feature level.
