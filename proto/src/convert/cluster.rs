@@ -55,6 +55,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             sender_level: crate::level::CURRENT,
             knows_level_5: true,
             knows_level_6: true,
+            knows_level_7: true,
         }
     }
 }

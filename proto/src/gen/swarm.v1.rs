@@ -1522,6 +1522,9 @@ pub struct ClusterSpec {
     /// What was adopted from Docker Swarm. In an update, it is unchanged if absent, and removed if it has no stack and no port.
     #[prost(message, optional, tag = "1390")]
     pub adoption: ::core::option::Option<Adoption>,
+    /// If false, `sender_level` counts as at most 6.
+    #[prost(bool, tag = "1391")]
+    pub knows_level_7: bool,
     /// As in ServiceSpec.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,

@@ -70,6 +70,7 @@ pub fn complete_cluster(stored: &v1::ClusterSpec, sent: &mut v1::ClusterSpec) ->
         0 => u32::from(sent.node_down_grace_ms.is_some()),
         level if !sent.knows_level_5 => level.min(4),
         level if !sent.knows_level_6 => level.min(5),
+        level if !sent.knows_level_7 => level.min(6),
         level => level,
     };
     // Such a client shows `require` as `on`.

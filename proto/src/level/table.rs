@@ -250,6 +250,7 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Task.assigned_at_ms"),
     harmless(7, "Task.attempt_rejections"),
     setting(7, "ClusterSpec.adoption"),
+    harmless(7, "ClusterSpec.knows_level_7"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

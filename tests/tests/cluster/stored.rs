@@ -132,8 +132,8 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         spec.node_down_grace_ms.get_or_insert(grace);
         spec.slow_follower_entries.get_or_insert(defaults::SLOW_FOLLOWER_ENTRIES);
         spec.autolock.get_or_insert(false);
-        (spec.sender_level, spec.knows_level_5, spec.knows_level_6) =
-            (swarm_proto::level::CURRENT, true, true);
+        (spec.sender_level, spec.knows_level_5, spec.knows_level_6, spec.knows_level_7) =
+            (swarm_proto::level::CURRENT, true, true, true);
         if spec.published_ports.is_empty() {
             spec.published_ports = "open".into();
         }
