@@ -33,8 +33,8 @@ pub(super) fn check(world: World<'_, '_>, plan: &mut Plan<'_>) {
             let (name, mounts) = (&service.old.name, &service.spec.task.container.mounts);
             notes.extend(mounts.iter().filter_map(|mount| docker_path(mount, host)).map(|path| {
                 format!(
-                    "service {name} goes on using {path}, where Docker keeps its own files: it does not find the containers, logs or \
-                     volumes of this cluster there, and the files go with Docker"
+                    "service {name} continues to use {path}, where Docker keeps its own files: it does not find the containers, logs or \
+                     volumes of this cluster there, and the files are removed with Docker"
                 )
             }));
             if let Some(mount) =
@@ -98,7 +98,7 @@ fn readers(id: &str, host: &Host, plan: &Plan<'_>) -> impl Iterator<Item = Strin
                 path.starts_with(root) && (path.starts_with(directory) || directory.starts_with(path))
             }) {
                 found.push(format!(
-                    "container {} goes on reading Docker's copy of volume {}, which no longer changes",
+                    "container {} continues to read Docker's copy of volume {}, which no longer changes",
                     container.name(),
                     volume.spec.annotations.name
                 ));

@@ -163,7 +163,7 @@ fn whatever_goes_on_reading_the_files_of_docker_is_named() {
         case.container("metrics")["Mounts"] = bind(path, true);
         assert!(
             case.accepts(&["metrics"])
-                .contains(&format!("service metrics goes on using {path}, where Docker"))
+                .contains(&format!("service metrics continues to use {path}, where Docker"))
         );
     }
     for (source, is_named) in
@@ -176,7 +176,7 @@ fn whatever_goes_on_reading_the_files_of_docker_is_named() {
             mounts,
             ..Container::default()
         });
-        let note = "on w1, container backup goes on reading Docker's copy of volume shop_data";
+        let note = "on w1, container backup continues to read Docker's copy of volume shop_data";
         assert_eq!(case.accepts(&SHOP).contains(note), is_named, "{source}");
     }
 }
