@@ -36,7 +36,7 @@ pub struct Reaper {
     timers: BTreeSet<(Timestamp, ServiceId, SlotKey)>,
     /// Removed nodes: no task of theirs can still run.
     gone: BTreeSet<NodeId>,
-    /// Removed services: their failed tasks are no longer kept.
+    /// Services that were removed or have lost their runs: some of their tasks are no longer kept.
     removed: BTreeSet<ServiceId>,
     /// True if all slots must be checked, because the history limit changed.
     everything: bool,
@@ -61,8 +61,8 @@ impl ControlLoop for Reaper {
                 || matches!(event, Event::Deleted(Object::Task(_)));
         }
         match event {
-            // A task created beside another also lengthens the history of the slot.
-            Event::Created(Object::Task(task)) if !task.relieves.is_empty() => {
+            // A task created beside another, or for another run of a job, also lengthens the history of the slot.
+            Event::Created(Object::Task(task)) if !task.relieves.is_empty() || task.spec.job => {
                 self.dirty.insert((task.service, key_of(task)));
             }
             Event::Created(Object::Task(task)) | Event::Updated { new: Object::Task(task), .. } => {
@@ -76,6 +76,12 @@ impl ControlLoop for Reaper {
             }
             Event::Deleted(Object::Service(service)) => {
                 self.removed.insert(service.id);
+            }
+            // The history of its runs no longer keeps its tasks.
+            Event::Updated { old: Object::Service(old), new: Object::Service(new) }
+                if old.runs.is_some() && new.runs.is_none() =>
+            {
+                self.removed.insert(new.id);
             }
             Event::Created(Object::Data(data)) | Event::Updated { new: Object::Data(data), .. }
                 if data.is_superseded =>
