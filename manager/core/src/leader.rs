@@ -380,14 +380,22 @@ impl Leader {
         self.due = false;
         self.passes += 1;
         let mut plan = Plan::new(view.clone(), self.now).with_room_for(self.most);
-        let mut wake = Wake::Never;
         let (parked, ids, now) = (&mut self.parked, &mut self.ids, self.now);
-        wake = wake.min(run(parked, "sessions", &mut self.sessions, &mut plan, ids, now));
+        let (mut loops, mut planned) = (Vec::new(), 0);
+        let mut note = |name, plan: &Plan| {
+            loops.extend((plan.len() > planned).then_some(name));
+            planned = plan.len();
+        };
+        let mut wake = run(parked, "sessions", &mut self.sessions, &mut plan, ids, now);
+        note("sessions", &plan);
         // Needs no timer of its own: the sessions cause a pass in each heartbeat period.
         guard(parked, "addresses", || address::holder::plan(&mut plan, &|id| self.sessions.liveness(id)));
+        note("addresses", &plan);
         wake = wake.min(run(parked, "statuses", &mut self.statuses, &mut plan, ids, now));
+        note("statuses", &plan);
         for one in &mut self.running {
             wake = wake.min(run(parked, one.name, one.state.as_mut(), &mut plan, ids, now));
+            note(one.name, &plan);
         }
         self.running.retain(|one| !parked.contains_key(one.name));
         self.wake = match wake {
@@ -401,7 +409,7 @@ impl Leader {
             self.planned = plan.len();
             let (transaction, reasons) = plan.into_parts();
             self.in_flight = true;
-            effects.push(Effect::Propose(Proposal { transaction, reasons }));
+            effects.push(Effect::Propose(Proposal { transaction, reasons, loops }));
         }
     }
 

@@ -110,4 +110,6 @@ pub struct Proposal {
     pub transaction: Transaction,
     /// Object and reason of each change in order of decision, for the driver's log output.
     pub reasons: Vec<(Key, Reason)>,
+    /// Names of the loops that have planned the changes.
+    pub loops: Vec<&'static str>,
 }

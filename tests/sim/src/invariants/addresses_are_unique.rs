@@ -10,6 +10,8 @@ use swarm_types::defaults;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
 use swarm_types::time::Timestamp;
 
+use crate::reach;
+
 /// Longest time from a decision to its commit. A slower leader has been replaced.
 const LATE: Duration = Duration::from_secs(2);
 
@@ -88,6 +90,7 @@ impl AddressesAreUnique {
                 return Err(format!("{} and {} have {}", who.who, other.who, place.1));
             }
             let before = self.last.insert(place, (who.clone(), now));
+            reach::met_if(before.as_ref().is_some_and(|(other, _)| *other != who));
             if let Some((other, until)) = before.filter(|(other, _)| !who.may_follow(other))
                 && now.since(until) < defaults::ADDRESS_QUARANTINE
             {

@@ -18,6 +18,8 @@ use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// Checks a new task. `before` is the store without it, `base` the version of the store that the plan was made from.
 ///
 /// # Errors
@@ -44,6 +46,7 @@ pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Resu
         .into_iter()
         .filter(|key| is_down(before, &Slot::read(before, &service.id, *key), policy.watch(), base))
         .count();
+    reach::met();
     if (broken as u64) < policy.parallelism {
         return Ok(());
     }

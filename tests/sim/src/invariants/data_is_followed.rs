@@ -11,6 +11,8 @@ use swarm_types::task::Task;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::volume::directory::sources;
 
+use crate::reach;
+
 /// Time after which every plan was made with the present state of a node.
 const SETTLED: Duration = Duration::from_secs(10);
 
@@ -21,6 +23,7 @@ const SETTLED: Duration = Duration::from_secs(10);
 pub fn check(view: &View, task: &Task) -> Result<(), String> {
     for volume in volumes(&task.spec, Owner::of(task)).filter(|_| task.slot != 0) {
         let known = view.volume_by_name(&volume.name);
+        reach::met_if(known.is_some_and(|volume| volume.newest().is_some()));
         if let Some((node, _)) = known.and_then(|volume| volume.newest())
             && node != task.node
             && (volume.mount.follow.waits() || is_idle(view, &node, task))
@@ -42,6 +45,7 @@ fn check_directories(view: &View, task: &Task) -> Result<(), String> {
         let has_written = earlier.any(|old| sources(old).any(|its| its == source));
         let directory = view.cluster().and_then(|cluster| cluster.directories.get(&source.path));
         let mut writers = directory.into_iter().flat_map(|directory| directory.writers_on(task.node));
+        reach::met_if(has_written);
         if has_written && !writers.any(|writer| writer.service == task.service_annotations.name) {
             return Err(format!(
                 "{} starts on {} without its directory {}",

@@ -12,6 +12,8 @@ use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
 /// Checks a change of a task between two states of the store. Returns true if the rule applies to it.
@@ -42,6 +44,7 @@ pub fn check(before: &View, view: &View, old: &Task, new: &Task) -> Result<bool,
     if !coming.iter().any(|task| task.relieves == new.id && is_in_time(task)) {
         return Ok(false);
     }
+    reach::met_if(limit < u64::MAX);
     if coming.len() as u64 <= limit {
         return Ok(true);
     }

@@ -10,6 +10,7 @@ use swarm_manager_core::node::absence::{SHUT_DOWN, has_left};
 use swarm_types::defaults;
 use swarm_types::node::{Node, NodeState};
 
+use crate::reach;
 use crate::sim::Sim;
 
 /// Longer than the detection of a lost node takes, also under a new leader.
@@ -42,6 +43,7 @@ pub fn check(sim: &Sim, old: &Node, new: &Node, decided_ms: u64) -> Result<(), S
     };
     let lives = host.has_power && !host.asleep;
     let disturbed = host.silent_ms.max(sim.torn_ms);
+    reach::met_if(lives);
     if lives && away + WRITTEN < grace && decided_ms > disturbed + WHILE_MS {
         return Err(format!(
             "{} is down after {away:?}, and its host has lived since {disturbed} ms",

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::reach;
+
 /// Applied entries.
 #[derive(Debug, Default)]
 pub struct LogsAgree {
@@ -23,6 +25,7 @@ impl LogsAgree {
         if index != before + 1 {
             return Err(format!("host {host} applied {index} after {before}"));
         }
+        reach::met_if(self.entries.contains_key(&index));
         let known = *self.entries.entry(index).or_insert((term, data));
         if known == (term, data) {
             return Ok(());

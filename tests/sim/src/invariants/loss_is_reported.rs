@@ -1,5 +1,6 @@
 //! A failover never reports less than it has lost. Exception: a user has chosen the copy, knowing its time.
 
+use crate::reach;
 use crate::sim::Sim;
 use crate::sim::contents::Writes;
 
@@ -12,6 +13,7 @@ pub fn check(sim: &Sim, missing: &Writes) -> Result<(), String> {
     let recent = failovers.filter(|failover| failover.at > sim.contents.checked_until);
     let reported_ms = recent.map(|failover| failover.missing.as_millis()).reduce(|a, b| a + b);
     let lost_ms = sim.contents.span_ms(missing);
+    reach::met_if(!missing.is_empty());
     match reported_ms {
         _ if missing.is_empty() => Ok(()),
         None if sim.contents.is_chosen => Ok(()),

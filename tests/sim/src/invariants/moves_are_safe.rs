@@ -17,6 +17,8 @@ use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::UpdateOrder;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// State of the invariant.
 #[derive(Debug, Default)]
 pub struct MovesAreSafe {
@@ -43,6 +45,7 @@ impl MovesAreSafe {
             (None, Some(Object::Task(task))) if is_current => {
                 let old = view.task(&task.relieves).ok_or("a move relieves no task")?;
                 self.left.entry((task.service, task.slot)).or_default().insert(old.node);
+                reach::met();
                 if !view.service(&task.service).is_some_and(|service| may_move(service)) {
                     return Err(format!("{} may not be moved", task.name()));
                 }
@@ -72,6 +75,7 @@ impl MovesAreSafe {
         let Some((new, service)) = slot.wanted().find(is_its_move).zip(view.service(&old.service)) else {
             return Ok(());
         };
+        reach::met();
         self.moved += 1;
         if self.left.get(&(old.service, old.slot)).is_some_and(|nodes| nodes.contains(&new.node)) {
             return Err(format!("{} is moved back to {}", old.name(), new.node));

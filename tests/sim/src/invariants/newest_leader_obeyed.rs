@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::reach;
+
 /// Newest accepted term, by host and life of its process.
 #[derive(Debug, Default)]
 pub struct NewestLeaderObeyed(BTreeMap<(usize, u64), u64>);
@@ -16,6 +18,7 @@ impl NewestLeaderObeyed {
     /// Fails if the agent accepted one of a later term before.
     pub fn told(&mut self, host: usize, life: u64, term: u64) -> Result<(), String> {
         let newest = self.0.entry((host, life)).or_insert(term);
+        reach::met_if(term != *newest);
         if term < *newest {
             return Err(format!("host {host} obeys the leader of term {term} after that of {newest}"));
         }

@@ -13,6 +13,7 @@ use swarm_types::id::{DataId, NetworkId};
 use swarm_types::service::{Mode, ServiceSpec};
 use swarm_types::task::policy::FailureAction;
 
+use crate::reach;
 use crate::sim::command::Command;
 use crate::sim::user::{Fate, User};
 
@@ -47,6 +48,7 @@ pub fn check(user: &User, view: &View) -> Result<(), String> {
             Fate::Open | Fate::Unknown => story.unknown.push(&asked.command),
         }
     }
+    reach::met_if(!all.is_empty());
     all.into_iter().try_for_each(|(name, story)| story.holds(view, name))
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use swarm_types::id::TaskId;
 
+use crate::reach;
+
 /// Host on which each task was started.
 #[derive(Debug, Default)]
 pub struct NoContainerTwice(BTreeMap<TaskId, usize>);
@@ -15,6 +17,7 @@ impl NoContainerTwice {
     /// # Errors
     /// Fails if the task was started before.
     pub fn started(&mut self, host: usize, task: TaskId, starts: u32) -> Result<(), String> {
+        reach::met();
         let first = *self.0.entry(task).or_insert(host);
         if first != host {
             return Err(format!("task {task} was started on {first} and {host}"));

@@ -8,6 +8,7 @@
 use swarm_types::task::state::TaskState;
 
 use crate::invariants::settles::restless;
+use crate::reach;
 use crate::sim::Sim;
 
 /// Compares the agents with the store.
@@ -27,6 +28,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
             let matters = mine.state >= TaskState::Running && stored.status.state != TaskState::Orphaned;
             let was_told = stored.desired_state >= TaskState::Shutdown && mine.state.is_terminal();
             let expected = if was_told { TaskState::Shutdown } else { mine.state };
+            reach::met_if(matters);
             if matters && stored.status.state != expected && stored.status.state != mine.state {
                 return Err(format!(
                     "task {id} is {} on {}, {} in the store",

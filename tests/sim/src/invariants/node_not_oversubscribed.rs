@@ -9,6 +9,8 @@ use swarm_types::id::NodeId;
 use swarm_types::task::Task;
 use swarm_types::task::resources::Resources;
 
+use crate::reach;
+
 /// Checks a node that just got a task.
 ///
 /// # Errors
@@ -18,6 +20,7 @@ pub fn check(view: &View, id: &NodeId) -> Result<(), String> {
     let holds = |t: &&Arc<Task>| t.status.state.consumes_resources() && !takes_place(view, t);
     let tasks = view.tasks_on_node(id).filter(holds);
     let used = tasks.fold(Resources::default(), |sum, t| sum.plus(t.spec.resources.reservations));
+    reach::met_if(used != Resources::default());
     if node.description.resources.covers(used) {
         return Ok(());
     }

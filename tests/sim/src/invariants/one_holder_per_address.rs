@@ -7,6 +7,7 @@
 use swarm_manager_core::address::{self, status::Status};
 use swarm_types::node::{Availability, Node, NodeState, Role};
 
+use crate::reach;
 use crate::sim::Sim;
 use crate::sim::floating::ADDRESS;
 
@@ -26,6 +27,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
         }
     }
     let Some(stored) = stored.filter(|_| ready().any(|node| fits(node))) else { return Ok(()) };
+    reach::met();
     let (status, next_hop) = (address::status::of(view, ADDRESS, stored), sim.subnet.next_hop);
     let is_alone =
         matches!(holders[..], [host] if sim.hosts[host].node == stored.holder && next_hop == Some(host));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::reach;
 use crate::sim::Sim;
 
 /// Checks all containers that need a lease.
@@ -16,6 +17,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
             continue;
         }
         for volume in &lease.volumes {
+            reach::met();
             if let Some(other) = hosts.insert(volume, *host).filter(|other| other != host) {
                 return Err(format!("hosts {other} and {host} both run a task with volume {volume}"));
             }

@@ -3,6 +3,7 @@
 
 use swarm_types::id::TaskId;
 
+use crate::reach;
 use crate::sim::containers::Containers;
 
 /// Checks a container that was just started.
@@ -11,6 +12,7 @@ use crate::sim::containers::Containers;
 /// Names the container that still writes to its volume.
 pub fn check(containers: &Containers, task: TaskId) -> Result<(), String> {
     let writes = |id: &TaskId| containers.writers.contains(id);
+    reach::met_if(writes(&task));
     match containers.running().find(|other| **other != task && writes(other) && writes(&task)) {
         Some(other) => Err(format!("task {task} starts while {other} still writes to the same volume")),
         None => Ok(()),

@@ -1,5 +1,6 @@
 //! Drains, moves and graceful shutdowns lose no confirmed write, also if the standby copy cannot be brought up to date.
 
+use crate::reach;
 use crate::sim::Sim;
 use crate::sim::contents::Writes;
 
@@ -8,6 +9,7 @@ use crate::sim::contents::Writes;
 /// # Errors
 /// Names their number.
 pub fn check(sim: &Sim, missing: &Writes) -> Result<(), String> {
+    reach::met_if(sim.contents.is_planned && !sim.contents.written_ms.is_empty());
     match sim.contents.is_planned && !missing.is_empty() {
         true => Err(format!("{} confirmed writes are lost", missing.len())),
         false => Ok(()),

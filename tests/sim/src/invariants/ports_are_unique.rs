@@ -8,6 +8,8 @@ use swarm_manager_core::task::succession::takes_place;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::task::Task;
 
+use crate::reach;
+
 /// Checks all services and nodes.
 ///
 /// # Errors
@@ -17,6 +19,7 @@ pub fn check(view: &View) -> Result<(), String> {
     for service in view.services() {
         let name = service.spec.annotations.name.as_str();
         for port in service.endpoint.ports.iter().filter(|p| p.mode == PublishMode::Ingress) {
+            reach::met_if(!ingress.is_empty());
             if let Some((_, other)) = ingress.iter().find(|(other, _)| other.collides_with(port)) {
                 return Err(format!("{name} and {other} publish {}", port.published));
             }
@@ -28,6 +31,7 @@ pub fn check(view: &View) -> Result<(), String> {
         let opens = |t: &&Arc<Task>| t.status.state.consumes_resources() && !takes_place(view, t);
         for task in view.tasks_on_node(&node.id).filter(opens) {
             for port in &task.spec.host_ports {
+                reach::met();
                 if let Some((_, other)) = open.iter().find(|(other, _)| other.collides_with(port)) {
                     return Err(format!("{} and {other} open {} on {}", task.id, port.published, node.id));
                 }

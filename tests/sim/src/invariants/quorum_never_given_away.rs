@@ -1,5 +1,6 @@
 //! Removing a member from the group leaves a majority of working members (Members::check).
 
+use crate::reach;
 use crate::sim::Sim;
 
 /// A host that stopped less than this ago counts as working, because its failure cannot be known yet. Time in which the
@@ -21,6 +22,7 @@ pub fn check(sim: &Sim, host: usize, raft_id: u64) -> Result<(), String> {
         let suspended_ms: u64 = pauses.map(|(from, to)| to.saturating_sub(state.good_ms.max(*from))).sum();
         (state.up && !state.paused) || sim.now_ms < state.good_ms + suspended_ms + UNKNOWABLE_MS
     };
+    reach::met();
     let working = voters.iter().filter(works).count();
     if working > voters.len() / 2 {
         return Ok(());

@@ -8,6 +8,8 @@ use swarm_manager_core::store::{SlotKey, View};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 
+use crate::reach;
+
 /// Checks a new task. `before` is the store without it, `base` the version of the store that the plan was made from.
 ///
 /// # Errors
@@ -16,6 +18,11 @@ pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Resu
     let service = view.service(&made.service).filter(|service| !service.spec.mode.is_job());
     let Some(service) = service.filter(|_| base == Some(before.version())) else { return Ok(()) };
     let mut slot = before.tasks_of_slot(&made.service, SlotKey::of(made)).filter(|old| old.is_wanted());
+    reach::met_if(service.held_since().is_some());
+    reach::met_if(
+        !matches!(made.origin.cause, Cause::SpecChanged | Cause::EmptySlot)
+            && made.spec_version != service.spec_version,
+    );
     match made.origin.cause {
         Cause::SpecChanged if service.held_since().is_some() => {
             Err(format!("{} has a release that is held", made.name()))

@@ -6,6 +6,8 @@ use swarm_manager_core::store::View;
 use swarm_manager_core::task::rules::has_succeeded;
 use swarm_types::data::DataObject;
 
+use crate::reach;
+
 /// Checks the transaction that has created a version.
 ///
 /// # Errors
@@ -17,6 +19,7 @@ pub fn check(before: &View, view: &View, data: &DataObject) -> Result<(), String
         for slot in slots.filter(|slot| slot.wanted().next().is_none()) {
             let done = slot.newest().filter(|task| has_succeeded(task) && !is_dirty(before, task, old));
             let task = done.and_then(|task| view.task(&task.id));
+            reach::met_if(task.is_some());
             if let Some(task) = task.filter(|task| is_dirty(view, task, new)) {
                 return Err(format!(
                     "{} has finished, and runs again for version {}",

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use swarm_manager_core::store::View;
 
+use crate::reach;
+
 /// Interval, in entries, at which complete stores are compared.
 const EVERY: u64 = 8;
 
@@ -20,6 +22,7 @@ impl SameLogSameStore {
         if !index.is_multiple_of(EVERY) {
             return Ok(());
         }
+        reach::met_if(self.0.contains_key(&index));
         let known = self.0.entry(index).or_insert_with(|| view.clone());
         if known != view {
             return Err(format!("the store of host {host} differs at entry {index}"));

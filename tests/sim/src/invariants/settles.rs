@@ -28,6 +28,7 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::{FailureAction, RestartCondition};
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
 use crate::sim::Sim;
 use crate::sim::user::Fate;
 
@@ -58,6 +59,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
         self::task(view, task)?;
     }
     for service in view.services().filter(|s| !restless.contains(&s.id)) {
+        reach::met();
         self::service(view, service)?;
         has_result(view, service)?;
     }

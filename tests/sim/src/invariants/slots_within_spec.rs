@@ -21,6 +21,8 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::UpdateOrder;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// Checks the slots of a service that just got a task. `before` is the store without the task, `base` the
 /// version of the store that the plan was made from.
 ///
@@ -54,6 +56,7 @@ pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Resu
     };
     let key = (made.slot, if made.slot == 0 { made.node } else { NodeId::MIN });
     let (had, has) = (old.get(&key).copied().unwrap_or(0), new.get(&key).copied().unwrap_or(0));
+    reach::met();
     if has > most.max(had) {
         return Err(format!("{name}.{} has {has} wanted tasks, {had} before", made.slot));
     }

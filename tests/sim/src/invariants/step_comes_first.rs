@@ -8,6 +8,8 @@ use swarm_types::service::pre_deploy::{RunState, Step};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// Checks one event of a transaction that has changed `before` to `view`.
 ///
 /// # Errors
@@ -32,6 +34,7 @@ fn created(before: &View, view: &View, task: &Task) -> Result<(), String> {
         let service = view.service_by_name(&task.service_annotations.name)?;
         service.pending.as_ref().map(|pending| (pending.run.state, pending.run.task))
     };
+    reach::met();
     match (run(before), run(view)) {
         (Some((RunState::Waiting, none)), Some((RunState::Running, id)))
             if none.is_empty() && id == task.id =>
@@ -46,6 +49,7 @@ fn released(view: &View, old: &Service, new: &Service) -> Result<(), String> {
     let Some(pending) = old.pending.as_deref().filter(|p| p.has_step && p.is_open()) else { return Ok(()) };
     let has_succeeded = pending.run.state == RunState::Succeeded
         || view.task(&pending.run.task).is_some_and(|task| task.status.state == TaskState::Complete);
+    reach::met_if(new.pending.is_none());
     match new.pending.is_none() && !has_succeeded {
         true => {
             Err(format!("{} was released without its step: {:?}", new.spec.annotations.name, pending.run))
@@ -58,6 +62,7 @@ fn check_unreachable(view: &View, task: &Task) -> Result<(), String> {
     if Step::of(&task.service).is_none() {
         return Ok(());
     }
+    reach::met_if(!task.attachments.is_empty());
     let node = view.node(&task.node).map(|node| &**node);
     let networks = task.attachments.iter().filter_map(|attachment| view.network(&attachment.network));
     let mut endpoints = networks.filter_map(|network| TaskEndpoint::of(task, None, node, network));

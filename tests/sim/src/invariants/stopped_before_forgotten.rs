@@ -8,6 +8,7 @@
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
 use crate::sim::Sim;
 use crate::sim::net::Host;
 
@@ -18,6 +19,7 @@ use crate::sim::net::Host;
 pub fn check(sim: &Sim, task: &Task, host: Option<Host>) -> Result<(), String> {
     let state = task.status.state;
     let Some(host) = host.filter(|_| state != TaskState::Orphaned) else { return Ok(()) };
+    reach::met();
     if sim.is_running(host, &task.id) {
         return Err(format!("task {} was forgotten as {state}, and its container runs", task.id));
     }

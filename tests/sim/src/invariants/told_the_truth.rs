@@ -5,6 +5,7 @@ use swarm_manager_core::node::dispatcher::Networks;
 use swarm_types::network::set::NetworkSet;
 use swarm_types::time::Timestamp;
 
+use crate::reach;
 use crate::sim::Sim;
 
 /// Compares the network sets of all nodes that answer with the store.
@@ -23,6 +24,7 @@ pub fn check(sim: &Sim) -> Result<(), String> {
         truth.take(&networks.register(view, host.node, session).message);
         let told = running.agent.network_set();
         truth.version = told.version;
+        reach::met();
         if truth != **told {
             return Err(format!("{} was told {told:?}, the truth is {truth:?}", host.node));
         }

@@ -22,6 +22,8 @@ use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::{FailureAction, UpdateOrder};
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// The invariant, with the images that have lasted.
 #[derive(Debug, Default)]
 pub struct TrialComesFirst {
@@ -76,6 +78,7 @@ impl TrialComesFirst {
             {
                 let others = batch().filter(|other| other.status.state == TaskState::Running);
                 let slots: BTreeSet<SlotKey> = others.map(|other| SlotKey::of(other)).collect();
+                reach::met();
                 if slots.len() as u64 >= service.spec.update.parallelism {
                     return Err(format!(
                         "{} is updated while {} slots are on trial",
@@ -90,6 +93,7 @@ impl TrialComesFirst {
                 let is_kept = service.spec.update.order == UpdateOrder::StartFirst
                     && old.spec.container.mounts.is_empty()
                     && task.status.err == old.status.err;
+                reach::met_if(is_kept);
                 if is_kept && task.is_live() && batch().any(runs_beside) {
                     return Err(format!("{} is stopped while its successor is on trial", task.name()));
                 }

@@ -15,6 +15,8 @@ use swarm_manager_core::task::rules::{has_succeeded, unfit};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use crate::reach;
+
 /// Checks a change of a task. `view` is the store after it.
 ///
 /// # Errors
@@ -30,6 +32,7 @@ pub fn check(view: &View, old: &Task, new: &Task) -> Result<(), String> {
     if must_leave || is_over || service.spec.mode.is_job() {
         return Ok(());
     }
+    reach::met();
     let can_start = |other: &Arc<Task>| {
         let lacks_address = other.status.state == TaskState::New && !other.status.err.is_empty();
         let is_prepared = matches!(other.status.state, TaskState::Ready | TaskState::Running);

@@ -1,9 +1,11 @@
 //! The contents of a volume with a standby copy in the simulator: see `swarm_tests_sim::sim::data`.
 #![allow(clippy::print_stdout)]
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use swarm_tests_sim::reach::{self, Reached, Suite};
 use swarm_tests_sim::sim::data;
 
 const SEEDS: u64 = 60;
@@ -21,9 +23,12 @@ fn confirmed_writes_survive_planned_work_and_every_loss_is_reported() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let (first, seeds) = (number("SIM_BASE").unwrap_or(0), number("SIM_DATA_SEEDS").unwrap_or(SEEDS));
     let (next, began) = (AtomicU64::new(first), Instant::now());
+    let reached = Mutex::new(Reached::default());
     let work = || -> Vec<(u64, Result<u64, String>)> {
         let own = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        own.take_while(|seed| *seed < first + seeds).map(|seed| (seed, run(seed))).collect()
+        let outcomes = own.take_while(|seed| *seed < first + seeds).map(|seed| (seed, run(seed))).collect();
+        reached.lock().unwrap().add(reach::take());
+        outcomes
     };
     let outcomes: Vec<_> = std::thread::scope(|scope| {
         let count = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -41,4 +46,7 @@ fn confirmed_writes_survive_planned_work_and_every_loss_is_reported() {
     assert!(failed.is_empty(), "failed seeds: {failed:?}; repeat one with SIM_BASE=SEED SIM_DATA_SEEDS=1");
     // A single seed may have none.
     assert!(takeovers >= seeds.saturating_sub(5), "only {takeovers} takeovers in {seeds} seeds");
+    if seeds >= SEEDS {
+        reached.into_inner().unwrap().require(Suite::Data);
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_tests_sim::invariants::settles;
+use swarm_tests_sim::reach::{self, Suite};
 use swarm_tests_sim::sim::Sim;
 use swarm_tests_sim::sim::command::{Change, Command};
 use swarm_tests_sim::sim::event::What;
@@ -143,4 +144,5 @@ fn each_release_has_one_step_and_no_task_before_its_success() {
         assert_eq!(steps.values().map(BTreeSet::len).collect::<Vec<_>>(), [1; 4], "seed {seed}: {steps:?}");
         assert_eq!(Vec::from_iter(migrated), ["web:2", "web:4"], "seed {seed}");
     }
+    reach::take().require(Suite::PreDeploy);
 }

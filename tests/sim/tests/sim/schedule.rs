@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarm_tests_sim::invariants::settles;
+use swarm_tests_sim::reach::{self, Suite};
 use swarm_tests_sim::sim::Sim;
 use swarm_tests_sim::sim::clock::START;
 use swarm_tests_sim::sim::command::Command;
@@ -250,4 +251,5 @@ fn no_due_run_is_lost_or_repeated() {
         assert!(count > 50, "only {count} times were due");
         checked += count;
     }
+    reach::take().require(Suite::Schedule);
 }

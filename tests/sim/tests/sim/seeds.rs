@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use swarm_tests_sim::reach::{self, Reached, Suite};
 use swarm_tests_sim::sim::run::run;
 
 /// Number of seeds in a test run, unless `SIM_SEEDS` is set. `cargo xtask sim` runs others.
@@ -23,6 +24,7 @@ fn nothing_breaks_on_any_seed() {
     let (resyncs, joined) = (AtomicU64::new(0), AtomicU64::new(0));
     let (with_secrets, moved, takeovers) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let failed_trials = AtomicU64::new(0);
+    let reached = Mutex::new(Reached::default());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(2, std::num::NonZero::get) {
             scope.spawn(|| {
@@ -36,6 +38,7 @@ fn nothing_breaks_on_any_seed() {
                         broken.lock().unwrap().push(format!("seed {} panicked", base + n));
                         continue;
                     };
+                    reached.lock().unwrap().add(reach::take());
                     resyncs.fetch_add(outcome.resyncs, Ordering::Relaxed);
                     joined.fetch_add(outcome.joined as u64, Ordering::Relaxed);
                     with_secrets.fetch_add(outcome.with_secrets, Ordering::Relaxed);
@@ -54,6 +57,7 @@ fn nothing_breaks_on_any_seed() {
     let broken = broken.into_inner().unwrap();
     assert!(broken.is_empty(), "{} of {seeds} seeds:\n{}", broken.len(), broken.join("\n"));
     if seeds >= SEEDS {
+        reached.into_inner().unwrap().require(Suite::Seeds);
         assert!(resyncs.into_inner() > seeds / 10, "no agent missed a message and asked for all of them");
         assert!(joined.into_inner() > seeds / 10, "no machine joined");
         assert!(with_secrets.into_inner() > seeds, "hardly a task had a secret");

@@ -25,6 +25,7 @@ use std::time::Duration;
 use file::{File, Variant};
 use rules::Observer;
 use step::Step;
+use swarm_tests_sim::reach::{self, Reached};
 use swarm_types::id::{IdSource, Seed};
 use world::World;
 
@@ -73,7 +74,20 @@ impl Model {
 
     #[track_caller]
     fn check(&self, holds: bool, rule: &str) {
-        assert!(holds, "{rule}\n{:?}\n{}\n{}", self.file.variant, self.log.join("; "), self.world);
+        self.check_if(true, holds, rule);
+    }
+
+    /// Checks a rule that has a subject only if `applies`.
+    #[track_caller]
+    fn check_if(&self, applies: bool, holds: bool, rule: &str) {
+        reach::met_if(applies);
+        assert!(
+            !applies || holds,
+            "{rule}\n{:?}\n{}\n{}",
+            self.file.variant,
+            self.log.join("; "),
+            self.world
+        );
     }
 
     fn finish(mut self) {
@@ -90,9 +104,10 @@ impl Model {
 }
 
 /// Runs the numbered sequences, and lists the first ones that break each rule.
-fn run_all(numbers: Range<u64>, run: fn(u64)) {
+fn run_all(numbers: Range<u64>, run: fn(u64)) -> Reached {
     assert!(!numbers.is_empty());
     let (numbers, broken) = (Mutex::new(numbers), Mutex::new(BTreeMap::<String, Vec<u64>>::new()));
+    let reached = Mutex::new(Reached::default());
     let work = || {
         for number in std::iter::from_fn(|| numbers.lock().unwrap().next()) {
             let Err(panic) = catch_unwind(|| run(number)) else { continue };
@@ -102,12 +117,29 @@ fn run_all(numbers: Range<u64>, run: fn(u64)) {
             let first = broken.entry(rule.to_owned()).or_default();
             first.extend((first.len() < 10).then_some(number));
         }
+        reached.lock().unwrap().add(reach::take());
     };
     std::thread::scope(|all| {
         (0..std::thread::available_parallelism().unwrap().get()).for_each(|_| drop(all.spawn(work)))
     });
     let broken = broken.into_inner().unwrap();
     assert!(broken.is_empty(), "broken rules: {broken:?}");
+    reached.into_inner().unwrap()
+}
+
+/// Fails if one of the loops has never planned a change, or a rule in one of the files has never had a subject.
+fn require(reached: &Reached, loops: &[&'static str], files: &[&str]) {
+    // A few chosen seeds need not reach everything.
+    if std::env::var_os("MODEL_SEEDS").is_some() {
+        return;
+    }
+    let is_rule =
+        |line: &str| (line.contains(".check(") || line.contains(".check_if(")) && !line.contains("(false,");
+    let mut missed = reached.missed_loops(loops.iter().copied());
+    for file in files {
+        missed.extend(reached.missed_checks(&format!("tests/sim/stack_model/{file}"), is_rule));
+    }
+    assert!(missed.is_empty(), "no sequence has reached {missed:#?}");
 }
 
 fn pick<T: Copy>(all: &[T], number: u64) -> T {
@@ -131,9 +163,30 @@ fn run_sequence(variant: Variant, steps: &[Step], seed: u64) {
     model.finish();
 }
 
+fn run_named(variant: u64, steps: &[&str]) {
+    let mut model = Model::new(Variant::of(variant));
+    for name in steps {
+        model.take(step::named(name), SETTLED);
+    }
+    model.finish();
+}
+
 #[test]
 fn seeded_sequences_keep_the_rules() {
-    run_all(seeds(0..550), |seed| run_sequence(Variant::of(seed), step::ALL, seed));
+    let reached = run_all(seeds(0..550), |seed| run_sequence(Variant::of(seed), step::ALL, seed));
+    let loops = [
+        "copies",
+        "enforcer",
+        "pre-deploy",
+        "orchestrator",
+        "restart",
+        "update",
+        "rebalancer",
+        "allocator",
+        "scheduler",
+        "reaper",
+    ];
+    require(&reached, &loops, &["rules.rs", "step.rs", "trial.rs", "verdict.rs"]);
 }
 
 /// Such a fault is found only where a trial can save something, so these sequences keep an old task or roll back.
@@ -160,23 +213,14 @@ fn faults_after_an_early_health_check_keep_the_rules() {
 
 #[test]
 fn crash_loops_keep_their_verdict() {
-    for (variant, steps) in [(6, ["crash"; 3]), (8, ["break db", "remove the secret", "reboot"])] {
-        let mut model = Model::new(Variant::of(variant));
-        for name in steps {
-            model.take(step::named(name), SETTLED);
-        }
-        model.finish();
-    }
+    run_named(6, &["crash"; 3]);
+    run_named(8, &["break db", "remove the secret", "reboot"]);
 }
 
 #[test]
 fn a_release_that_is_rolled_back_and_repeated_waits_again() {
     for variant in 0..4 {
-        let mut model = Model::new(Variant::of(variant));
-        for name in ["break api", "roll back web", "repeat the deploy"] {
-            model.take(step::named(name), SETTLED);
-        }
-        model.finish();
+        run_named(variant, &["break api", "roll back web", "repeat the deploy"]);
     }
 }
 

@@ -137,6 +137,7 @@ impl Sim {
                 let bytes: Bytes = codec::encode(&proposal.transaction).into();
                 running.batch.push((bytes, Waiter::Own(running.store.view().version())));
                 self.proposals += 1;
+                proposal.loops.iter().for_each(|name| crate::reach::planned(name));
                 self.note(|| {
                     let why = proposal.reasons.iter().map(|(key, reason)| format!("{key}: {reason}"));
                     format!("{host} proposes {}", why.collect::<Vec<_>>().join(", "))

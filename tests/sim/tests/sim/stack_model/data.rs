@@ -18,7 +18,7 @@ use swarm_types::volume::MoveStep;
 use super::disks::EMPTY;
 use super::file::{BRIEF, Variant, specs_of};
 use super::world::{NODES, World};
-use super::{SETTLED, pick, run_all, seeds};
+use super::{SETTLED, pick, require, run_all, seeds};
 
 const DIRECTORY: &str = "/app/files";
 const SERVERS: [&str; 3] = ["files", "reader", "db"];
@@ -90,6 +90,7 @@ volumes: {{assets: , data: }}
 
     #[track_caller]
     fn check(&self, holds: bool, rule: &str) {
+        swarm_tests_sim::reach::met();
         assert!(holds, "{rule}\n{}", self.world);
     }
 
@@ -249,7 +250,7 @@ impl Drop for Team {
 
 #[test]
 fn no_task_starts_on_older_or_empty_data() {
-    run_all(seeds(0..300), |seed| {
+    let reached = run_all(seeds(0..300), |seed| {
         let (mut team, mut random) = (Team::new(seed), IdSource::new(Seed(seed)));
         if seed % 4 == 0 {
             // The team brings the directory from Compose.
@@ -265,4 +266,5 @@ fn no_task_starts_on_older_or_empty_data() {
         }
         team.finish();
     });
+    require(&reached, &["copies", "homes"], &["data.rs"]);
 }

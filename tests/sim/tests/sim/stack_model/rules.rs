@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_manager_core::store::{Event, Object, SlotKey, View};
 use swarm_tests_sim::invariants::drains_take_turns;
+use swarm_types::node::Node;
 use swarm_types::service::Mode;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{self, Rollout};
@@ -148,9 +149,14 @@ impl Model {
                 && !image.contains("api")
                 && is_good(image)
             {
-                let is_full =
-                    before.node(&task.node).is_some_and(|node| !node.description.disk_pressure.is_empty());
-                self.check(!is_full || !before.nodes().any(|node| has_room(node)), "tasks avoid a full disk");
+                let is_full = |node: &Arc<Node>| !node.description.disk_pressure.is_empty();
+                let has_choice = before.nodes().any(is_full) && before.nodes().any(|node| has_room(node));
+                let node = before.node(&task.node);
+                self.check_if(
+                    has_choice && node.is_some(),
+                    !node.is_some_and(is_full),
+                    "tasks avoid a full disk",
+                );
             }
             if task.desired_state == TaskState::Running && task.status.state.consumes_resources() {
                 self.check_dependencies(image);
@@ -158,7 +164,11 @@ impl Model {
             self.check_old_task_stays(before, task);
             if let Some(old) = before.task(&task.id) {
                 let result = drains_take_turns::check(before, &self.world.view(), old, task);
-                self.check(result.is_ok(), &format!("a drain takes turns\n{result:?}"));
+                self.check_if(
+                    result != Ok(false),
+                    result.is_ok(),
+                    &format!("a drain takes turns\n{result:?}"),
+                );
             }
             let has_served = task.status.state == TaskState::Running && is_good(image) && !runs_once(task);
             if has_served || task.status.state == TaskState::Complete {
@@ -212,7 +222,8 @@ impl Model {
             *name != "migrate"
                 && pairs.any(|(a, b)| a.has_secret != b.has_secret && a.images[name] == b.images[name])
         };
-        self.check(
+        self.check_if(
+            !needs.is_empty(),
             needs.iter().all(|name| is_met(name) || is_earlier(name)),
             &format!("a release waits for its dependencies\n{image}"),
         );
@@ -233,8 +244,15 @@ impl Model {
         }
         self.check_verdicts();
         let view = self.world.view();
-        let mut needed =
-            view.tasks().filter(|task| task.is_wanted()).flat_map(|task| &task.spec.container.data);
-        self.check(needed.all(|data| view.data_object(&data.id).is_some()), "no task needs a removed secret");
+        let mut needed = view
+            .tasks()
+            .filter(|task| task.is_wanted())
+            .flat_map(|task| &task.spec.container.data)
+            .peekable();
+        self.check_if(
+            needed.peek().is_some(),
+            needed.all(|data| view.data_object(&data.id).is_some()),
+            "no task needs a removed secret",
+        );
     }
 }

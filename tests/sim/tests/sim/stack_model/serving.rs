@@ -10,7 +10,7 @@ use swarm_types::service::rollout::Rollout;
 
 use super::file::{SLOW, Variant, WRONG_PORT};
 use super::world::NODES;
-use super::{Model, SETTLED, run_all, seeds};
+use super::{Model, SETTLED, require, run_all, seeds};
 
 impl Model {
     /// Lets time pass. Returns the number of tasks that a drain has stopped in their turn.
@@ -34,7 +34,11 @@ impl Model {
                 let result = before
                     .task(&task.id)
                     .map_or(Ok(false), |old| drains_take_turns::check(&before, &view, old, task));
-                self.check(result.is_ok(), &format!("a drain takes turns\n{result:?}"));
+                self.check_if(
+                    result != Ok(false),
+                    result.is_ok(),
+                    &format!("a drain takes turns\n{result:?}"),
+                );
                 turns += usize::from(result == Ok(true));
             }
         }
@@ -57,7 +61,7 @@ impl Model {
 
 #[test]
 fn requests_reach_only_tasks_that_listen() {
-    run_all(seeds(0..64), |seed| {
+    let reached = run_all(seeds(0..64), |seed| {
         let variant = Variant::of(seed);
         let is_stop_first = variant.order == "stop-first";
         let replicas = variant.replicas.max(1 + u64::from(is_stop_first));
@@ -79,4 +83,5 @@ fn requests_reach_only_tasks_that_listen() {
         model.check(matches!(result, Rollout::Failed(_)), "a release that never listens fails");
         model.follow_requests("its restarts", 2 * SETTLED);
     });
+    require(&reached, &["enforcer", "update"], &["serving.rs"]);
 }

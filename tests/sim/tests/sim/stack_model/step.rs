@@ -122,7 +122,7 @@ fn roll_back_stack(model: &mut Model) {
         let back = model.world.running("db").iter().find(is_new).map(|task| task.status.running_since);
         let again = [model.world.running("migrate"), model.world.running("job")].concat();
         let is_later = again.iter().filter(is_new).all(|task| Some(task.status.running_since) > back);
-        model.check(is_later, "a rollback runs jobs after their database");
+        model.check_if(back.is_some(), is_later, "a rollback runs jobs after their database");
     }
 }
 
@@ -131,31 +131,31 @@ fn roll_back(model: &mut Model, name: &str) {
     if model.world.roll_back(name).is_ok() {
         model.seen.note_rollback(false);
         let has_worked = model.seen.worked.contains(&model.images()[name]);
-        model.check(has_worked || is_pending, "a rollback returns to a spec that has worked");
+        model.check_if(!is_pending, has_worked, "a rollback returns to a spec that has worked");
     }
 }
 
 fn type_remedy(model: &mut Model) {
     let Some(remedy) = model.world.remedy() else { return };
     model.log.push(remedy.clone());
-    match remedy.strip_prefix("swarmctl service rollback app_") {
-        Some(name) => {
-            let image = &model.images()[name];
-            let is_of_last_deploy = !is_good(image) && !model.seen.has_outlasted_a_deploy(image);
-            model.check(!is_of_last_deploy, "the remedy of a failed deploy is `stack rollback`");
-            roll_back(model, name);
-        }
+    let (service, images) = (remedy.strip_prefix("swarmctl service rollback app_"), model.images());
+    let mut undone = images.iter().filter(|(name, _)| service.is_none_or(|service| service == **name));
+    let is_of_last_deploy =
+        undone.any(|(_, image)| !is_good(image) && !model.seen.has_outlasted_a_deploy(image));
+    model.check_if(is_of_last_deploy, service.is_none(), "the remedy of a failed deploy is `stack rollback`");
+    match service {
+        Some(name) => roll_back(model, name),
         None if remedy == "swarmctl stack rollback app" => roll_back_stack(model),
         None => model.check(false, "the model knows the remedy"),
     }
-    model.check(model.world.remedy() != Some(remedy) || model.seen.has_lost_secret, "the remedy helps");
+    model.check_if(!model.seen.has_lost_secret, model.world.remedy() != Some(remedy), "the remedy helps");
 }
 
 fn restart(model: &mut Model) {
     let is_pending = model.world.service("web").unwrap().has_open_release();
     let (was_steady, before) = (model.is_steady("web"), model.world.running("web"));
     let result = model.world.update("web", |spec| Arc::make_mut(&mut spec.task).force_update += 1);
-    model.check(result.is_ok() || is_pending, "a restart is accepted");
+    model.check_if(!is_pending, result.is_ok(), "a restart is accepted");
     if was_steady && model.pause == SETTLED && !model.file.variant.has_step {
         model.wait(SETTLED);
         let is_new = model.world.running("web").iter().all(|new| before.iter().all(|old| old.id != new.id));
@@ -171,9 +171,9 @@ pub(super) fn scale(model: &mut Model, replicas: u64) {
     let has_paused = web.is_paused() && !web.has_open_release() && !is_good(&web.spec.task.container.image);
     let healthy = model.healthy("web");
     let result = model.world.update("web", |spec| spec.mode = Mode::Replicated { replicas });
-    model.check(result.is_ok() || was == replicas, "scaling is accepted");
+    model.check_if(was != replicas, result.is_ok(), "scaling is accepted");
     model.wait(SECOND);
-    model.check(replicas > 0 || !had_failed || has_failed(model), "scaling down keeps failed tasks");
+    model.check_if(replicas == 0 && had_failed, has_failed(model), "scaling down keeps failed tasks");
     if has_paused && was != replicas {
         model.wait(30 * SECOND);
         model.check(
@@ -276,7 +276,7 @@ fn reboot(model: &mut Model) {
         set(model, name, NodeState::Ready, false);
         model.wait(3 * SECOND);
     }
-    model.check(!was_steady || is_spread(model), "replicas are spread after a reboot");
+    model.check_if(was_steady, is_spread(model), "replicas are spread after a reboot");
 }
 
 /// The first attempt fails if it moves a task to a node that was drained. The second follows the repair.
@@ -295,5 +295,5 @@ fn rebalance(model: &mut Model) {
     let was_steady = model.is_steady("web");
     let would_interrupt = model.replicas() == 1 && model.file.variant.order == "stop-first";
     let is_accepted = request(model) || would_interrupt;
-    model.check(!was_steady || is_accepted && is_spread(model), "an explicit rebalance tries again");
+    model.check_if(was_steady, is_accepted && is_spread(model), "an explicit rebalance tries again");
 }

@@ -30,8 +30,10 @@ impl Model {
         {
             let mut successors = before
                 .tasks_of_service(&task.service)
-                .filter(|new| new.is_wanted() && new.relieves == task.id);
-            self.check(
+                .filter(|new| new.is_wanted() && new.relieves == task.id)
+                .peekable();
+            self.check_if(
+                successors.peek().is_some(),
                 successors.all(|new| is_good(program(new))),
                 "with start-first, a broken release stops no task",
             );

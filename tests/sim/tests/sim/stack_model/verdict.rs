@@ -35,7 +35,7 @@ impl Model {
         for name in SERVICES {
             let Some(service) = self.world.service(name) else { continue };
             let (verdict, findings) = query.diagnose(&service);
-            let check = |holds: bool, rule: &str| self.check(holds, &format!("{rule}\n{name}: {verdict:?}"));
+            let rule = |rule: &str| format!("{rule}\n{name}: {verdict:?}");
             let (tasks, running) = (self.world.tasks(name), self.world.running(name));
             let wanted = || tasks.iter().filter(|task| task.is_wanted());
             let is_missing = |task: &&Arc<Task>| task.status.state < TaskState::Running && !runs_once(task);
@@ -66,25 +66,30 @@ impl Model {
             let may_still_loop = running.iter().any(|one| may_still_loop(one, &tasks, now));
             let is_well = is_well && !may_still_loop;
             let is_problem = verdict.problem.is_some();
-            check(verdict.running == running.len() as u64, "the verdict counts the running tasks");
+            self.check(
+                verdict.running == running.len() as u64,
+                &rule("the verdict counts the running tasks"),
+            );
             let lacks_node = name == "api" && view.nodes().any(|node| !node.takes_tasks());
             // A migration that has worked before may run again, and lose its node meanwhile.
             let has_lost_run = wanted().any(|task| runs_once(task) && is_lost(task));
-            check(
-                !has_converged || lacks_node || has_lost_run || may_still_loop || !is_problem,
-                "a stack that has converged has no problem",
+            let is_settled = has_converged && !lacks_node && !has_lost_run && !may_still_loop;
+            self.check_if(is_settled, !is_problem, &rule("a stack that has converged has no problem"));
+            self.check_if(!is_problem, findings.is_empty(), &rule("only a problem has remedies"));
+            self.check_if(is_problem, !findings.is_empty(), &rule("a problem is explained"));
+            self.check_if(is_looping, is_problem, &rule("a crash loop is a problem"));
+            self.check_if(is_paused, is_problem, &rule("a paused update is a problem"));
+            let has_recovered = is_well && !has_stopped && !running.is_empty();
+            self.check_if(
+                has_recovered,
+                !is_problem,
+                &rule("a service whose tasks all keep running has recovered"),
             );
-            check(is_problem || findings.is_empty(), "only a problem has remedies");
-            check(!is_problem || !findings.is_empty(), "a problem is explained");
-            check(is_problem || !is_looping, "a crash loop is a problem");
-            check(is_problem || !is_paused, "a paused update is a problem");
-            check(
-                !is_problem || has_stopped || !is_well || running.is_empty(),
-                "a service whose tasks all keep running has recovered",
-            );
-            check(
-                verdict.health != Health::Healthy || !wanted().any(|task| is_uncovered(&task)),
-                "a healthy service lacks no task",
+            let lacks_task = wanted().any(|task| is_uncovered(&task));
+            self.check_if(
+                lacks_task,
+                verdict.health != Health::Healthy,
+                &rule("a healthy service lacks no task"),
             );
             // A task that is stopping may free a place for the missing one.
             let is_up =
@@ -92,15 +97,14 @@ impl Model {
             let is_stopping = |task: &Arc<Task>| {
                 !task.is_wanted() && task.status.state == TaskState::Running && is_up(task)
             };
-            check(
-                is_problem
-                    || tasks.iter().any(is_stopping)
-                    || !wanted().any(|task| is_uncovered(&task) && now.since(task.meta.updated_at) > SETTLED),
-                "a task that stays missing is a problem",
-            );
-            check(
-                verdict.health != Health::Degraded || !running.is_empty() || verdict.wanted == 0,
-                "a service without a running task has failed",
+            let stays_missing = !tasks.iter().any(is_stopping)
+                && wanted().any(|task| is_uncovered(&task) && now.since(task.meta.updated_at) > SETTLED);
+            self.check_if(stays_missing, is_problem, &rule("a task that stays missing is a problem"));
+            let is_down = running.is_empty() && verdict.wanted > 0;
+            self.check_if(
+                is_down,
+                verdict.health != Health::Degraded,
+                &rule("a service without a running task has failed"),
             );
         }
     }

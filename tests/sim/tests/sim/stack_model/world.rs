@@ -16,6 +16,7 @@ use swarm_manager_core::plan::Plan;
 use swarm_manager_core::store::{Draft, Event, Store, Transaction, View};
 use swarm_manager_core::volume::directory::survey::Survey;
 use swarm_tests_sim::program::{Program, Report};
+use swarm_tests_sim::reach;
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
 use swarm_types::network::set::NetworkSet;
@@ -211,9 +212,13 @@ impl World {
     pub(super) fn advance(&mut self, end: Timestamp) -> Option<Vec<Event>> {
         let view = self.view();
         let (mut plan, mut wake) = (Plan::new(view.clone(), self.now), Wake::Never);
-        for one in &mut self.loops {
+        for (one, (name, _)) in self.loops.iter_mut().zip(LOOPS) {
+            let before = plan.len();
             plan.fresh().iter().for_each(|event| one.observe(event));
             wake = wake.min(one.plan(&mut plan, &mut Context { now: self.now, ids: &mut self.ids }));
+            if plan.len() > before {
+                reach::planned(name);
+            }
         }
         if !plan.is_empty() || wake == Wake::Now {
             return Some(self.commit(&plan.into_parts().0));
