@@ -114,9 +114,22 @@ impl Plan {
         self.draft.require_unchanged(key);
     }
 
-    /// Returns the draft under the plan, for functions that user commands also call.
-    pub(crate) fn draft_mut(&mut self) -> &mut Draft {
-        &mut self.draft
+    /// Runs a function that user commands also call on a draft of its own, and adds its changes to the plan.
+    ///
+    /// # Errors
+    /// Returns the error of `command`, and leaves the plan as it is.
+    pub(crate) fn command<E>(
+        &mut self,
+        reason: Reason,
+        command: impl FnOnce(&mut Draft) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut own = Draft::new(View::clone(self), self.now());
+        command(&mut own)?;
+        for change in own.changes() {
+            self.write(change.key(), reason, |draft| draft.repeat(change));
+        }
+        own.required().iter().for_each(|key| self.require_unchanged(*key));
+        Ok(())
     }
 
     fn write(&mut self, key: Key, reason: Reason, write: impl FnOnce(&mut Draft) -> bool) -> bool {

@@ -1,5 +1,6 @@
 //! Property tests: invariants that hold for every control loop, checked on random clusters.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,28 +18,26 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::testing::{node, service};
 
+use crate::allocator::subnet;
 use crate::allocator::tests::History;
-use crate::allocator::{Allocator, subnet};
 use crate::context::Context;
 use crate::control;
 use crate::control::cluster::Founding;
 use crate::control_loop::ControlLoop;
-use crate::domain::exposure::Exposure;
-use crate::orchestrator::Orchestrator;
+use crate::leader::LOOPS;
 use crate::orchestrator::slot::{Slot, numbered};
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
 use crate::service::rebalance;
-use crate::service::update::Update;
 use crate::store::{Change, Event, View};
-use crate::task::enforcer::Enforcer;
-use crate::task::reaper::Reaper;
-use crate::task::restart::Restart;
 use crate::testbed::{Loops, Testbed};
-use crate::volume::copies::Copies;
 
+mod commands;
 mod data;
 mod found;
+
+/// Names of the loops that have planned a change while they were checked, and of the invariants that have met their subject.
+type Reached = BTreeSet<&'static str>;
 
 #[derive(Debug, Clone)]
 enum Op {
@@ -255,8 +254,12 @@ fn plan_of(mut looped: impl ControlLoop, world: &Testbed) -> (String, Vec<Change
 }
 
 /// Checks one loop with the state that it has in `world`: the same input gives the same plan, a loop restored from the
-/// store plans the same, and repeated events change nothing.
-pub(crate) fn check_loop<L: ControlLoop + Clone>(which: &str, grown: &L, world: &Testbed) {
+/// store plans the same, and repeated events change nothing. Returns `which` if the loop has planned a change.
+pub(crate) fn check_loop<L: ControlLoop + Clone>(
+    which: &'static str,
+    grown: &L,
+    world: &Testbed,
+) -> Option<&'static str> {
     let view = world.view();
     let (restored, changes) = plan_of(L::restore(&view), world);
     let check = |looped: L, law| {
@@ -270,6 +273,7 @@ pub(crate) fn check_loop<L: ControlLoop + Clone>(which: &str, grown: &L, world: 
     let events = latest(&view, &world.last_events);
     events.iter().chain(events.iter().rev()).for_each(|e| repeated.observe(e));
     check(repeated, "deaf to repetition");
+    (!changes.is_empty()).then_some(which)
 }
 
 /// Returns the events that still match the current objects.
@@ -281,44 +285,31 @@ fn latest(view: &View, events: &[Event]) -> Vec<Event> {
     last.into_values().filter(|e| view.get(&e.key()).as_ref() == e.now()).collect()
 }
 
-fn check_loops(world: &Testbed) {
-    let Loops {
-        copies,
-        homes,
-        standbys,
-        exposure,
-        logins,
-        enforcer,
-        steps,
-        orchestrator,
-        restart,
-        job_runs,
-        update,
-        rebalancer,
-        allocator,
-        scheduler,
-        reaper,
-    } = &world.loops;
-    check_loop::<Copies>("copies", copies, world);
-    check_loop::<crate::volume::directory::homes::Homes>("homes", homes, world);
-    check_loop::<crate::volume::standby::control_loop::Standbys>("standby", standbys, world);
-    check_loop::<Exposure>("exposure", exposure, world);
-    check_loop::<crate::web::login::EndedLogins>("logins", logins, world);
-    check_loop::<Enforcer>("enforcer", enforcer, world);
-    check_loop::<crate::service::pre_deploy::Steps>("pre-deploy", steps, world);
-    check_loop::<Orchestrator>("orchestrator", orchestrator, world);
-    check_loop::<Restart>("restart", restart, world);
-    check_loop::<crate::job::run::JobRuns>("job runs", job_runs, world);
-    check_loop::<Update>("update", update, world);
-    check_loop::<rebalance::Rebalancer>("rebalancer", rebalancer, world);
-    check_loop::<Allocator>("allocator", allocator, world);
-    check_loop::<Scheduler>("scheduler", scheduler, world);
-    check_loop::<Reaper>("reaper", reaper, world);
+fn check_loops(world: &Testbed) -> Reached {
+    let loops = &world.loops;
+    let planned: [_; LOOPS.len()] = [
+        check_loop("copies", &loops.copies, world),
+        check_loop("homes", &loops.homes, world),
+        check_loop("standby", &loops.standbys, world),
+        check_loop("exposure", &loops.exposure, world),
+        check_loop("logins", &loops.logins, world),
+        check_loop("enforcer", &loops.enforcer, world),
+        check_loop("pre-deploy", &loops.steps, world),
+        check_loop("orchestrator", &loops.orchestrator, world),
+        check_loop("restart", &loops.restart, world),
+        check_loop("job runs", &loops.job_runs, world),
+        check_loop("update", &loops.update, world),
+        check_loop("rebalancer", &loops.rebalancer, world),
+        check_loop("allocator", &loops.allocator, world),
+        check_loop("scheduler", &loops.scheduler, world),
+        check_loop("reaper", &loops.reaper, world),
+    ];
+    planned.into_iter().flatten().collect()
 }
 
 /// Checks that there are never more tasks than the specs allow, after a pass that was not cut short.
-fn check_bounds(world: &Testbed) {
-    let view = world.view();
+fn check_bounds(world: &Testbed) -> Reached {
+    let (view, mut reached) = (world.view(), Reached::new());
     for service in view.services() {
         let tasks: Vec<_> = view.tasks_of_service(&service.id).collect();
         if let Mode::Replicated { replicas } = service.spec.mode {
@@ -327,6 +318,7 @@ fn check_bounds(world: &Testbed) {
             let active =
                 slots.iter().filter(|&&s| Slot::read(&view, &service.id, numbered(s)).is_active()).count();
             assert_eq!(active as u64, replicas, "active slots of {}", service.id);
+            reached.extend((replicas > 0).then_some("replicas"));
         }
     }
     for node in view.nodes() {
@@ -342,7 +334,10 @@ fn check_bounds(world: &Testbed) {
             );
             assert!(task.named_resources.iter().all(|one| taken.insert(one)), "{} shares a GPU", task.id);
         }
+        reached.extend((used != Resources::default()).then_some("reservations"));
+        reached.extend((taken.len() > 1).then_some("GPUs"));
     }
+    reached
 }
 
 /// Returns the tasks that hold resources of a node, without those that only start when their predecessor has ended.
@@ -467,22 +462,27 @@ fn unplace(world: &mut Testbed) {
 }
 
 /// Checks all invariants of the loops after each operation. `room` is the number of changes that fit into a plan.
-fn obey(ops: &[Op], room: usize) {
+fn obey(ops: &[Op], room: usize) -> Reached {
     let mut world = world(&["n0", "n1"]);
-    let mut history = History::default();
+    let (mut history, mut reached) = (History::default(), Reached::new());
     world.room = room;
     for op in ops {
         perform(&mut world, op);
-        check_loops(&world);
+        reached.extend(check_loops(&world));
         history.check(&world.view(), world.now);
         if matches!(op, Op::Pass) && room == 20_000 {
-            check_bounds(&world);
+            reached.extend(check_bounds(&world));
         }
     }
-    // With time and agents the loops come to rest, and then plan nothing.
-    world.settle(Duration::from_secs(3 * 24 * 3600));
-    check_loops(&world);
+    check_rest(&mut world, Duration::from_secs(3 * 24 * 3600));
     check_bounds(&world);
+    reached
+}
+
+/// With time and agents the loops come to rest, and then plan nothing.
+fn check_rest(world: &mut Testbed, time: Duration) {
+    world.settle(time);
+    check_loops(world);
     assert!(!world.pass(), "not idle at rest: {}", world.last_plan);
     world.loops = Loops::restore(&world.view());
     assert!(!world.pass(), "a new leader is not idle: {}", world.last_plan);
@@ -493,30 +493,59 @@ const SHRINKS: u32 = 500;
 /// The same limit in milliseconds, for loops that do not come to rest.
 const SHRINK_MS: u32 = 60_000;
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 192,
+/// Runs a test with random input, and fails if its cases together have not reached all `claims`.
+fn check_cases<S: Strategy>(
+    cases: u32,
+    input: S,
+    claims: &[&'static str],
+    test: impl Fn(S::Value) -> Reached,
+) {
+    let config = ProptestConfig {
+        cases,
         max_shrink_iters: SHRINKS,
         max_shrink_time: SHRINK_MS,
         failure_persistence: None,
         ..ProptestConfig::default()
-    })]
+    };
+    let reached = RefCell::new(Reached::new());
+    proptest!(config, |(case in input)| reached.borrow_mut().extend(test(case)));
+    let missed = Vec::from_iter(claims.iter().filter(|claim| !reached.borrow().contains(*claim)));
+    assert!(missed.is_empty(), "no input has reached {missed:?}");
+}
 
-    #[test]
-    fn loops_obey(ops in prop::collection::vec(op(), 1..60), room in prop_oneof![Just(20_000usize), 3usize..12]) {
-        obey(&ops, room);
-    }
+/// Loops that get their input from `data.rs`.
+const DATA_LOOPS: [&str; 2] = ["copies", "homes"];
+/// Loops that get their input from `commands.rs`.
+const COMMAND_LOOPS: [&str; 5] = ["standby", "exposure", "logins", "pre-deploy", "job runs"];
 
-    #[test]
-    fn scheduler_agrees_with_its_dumb_twin(ops in prop::collection::vec(op(), 1..40)) {
+fn room() -> impl Strategy<Value = usize> {
+    prop_oneof![Just(20_000usize), 3usize..12]
+}
+
+#[test]
+fn loops_obey() {
+    // A new loop counts here until it is listed above.
+    let own = LOOPS
+        .iter()
+        .map(|(name, _)| *name)
+        .filter(|name| !DATA_LOOPS.contains(name) && !COMMAND_LOOPS.contains(name));
+    let claims = Vec::from_iter(own.chain(["replicas", "reservations", "GPUs"]));
+    check_cases(192, (prop::collection::vec(op(), 1..60), room()), &claims, |(ops, room)| obey(&ops, room));
+}
+
+#[test]
+fn scheduler_agrees_with_its_dumb_twin() {
+    check_cases(192, prop::collection::vec(op(), 1..40), &["placement"], |ops| {
         let mut world = world(&["n0", "n1", "n2"]);
         for op in &ops {
             perform(&mut world, op);
         }
         world.pass();
         unplace(&mut world);
-        prop_assert_eq!(scheduler_of(&world), dumb_twin(&world.view(), world.now));
-    }
+        let placed = scheduler_of(&world);
+        assert_eq!(placed, dumb_twin(&world.view(), world.now));
+        Reached::from_iter(placed.first().map(|_| "placement"))
+    });
 }
 
 #[test]

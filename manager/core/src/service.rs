@@ -5,10 +5,11 @@
 //! Never:   chooses a node.
 //! Start:   [`update`].
 //!
-//! Files in reading order: `change.rs`, `release.rs`, `update.rs`, `rotation.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates:
-//! `types/src/service.rs`.
+//! Files in reading order: `change.rs`, `consequence.rs`, `release.rs`, `update.rs`, `rotation.rs`, `dependency.rs`, `pre_deploy.rs`,
+//! `rebalance.rs`. In other crates: `types/src/service.rs`.
 
 pub(crate) mod change;
+pub(crate) mod consequence;
 pub mod dependency;
 pub mod pre_deploy;
 pub mod rebalance;

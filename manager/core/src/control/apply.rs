@@ -20,9 +20,8 @@ use swarm_types::volume::VolumeSpec;
 use super::{Denied, data, in_sequence, network, resolve, service};
 use crate::allocator::demand;
 use crate::context::Context;
-use crate::domain::label_domain;
-use crate::service::rotation::{self, Trigger};
-use crate::service::{change, dependency, pre_deploy};
+use crate::service::consequence::with_consequences;
+use crate::service::{change, dependency, pre_deploy, rotation};
 use crate::store::Draft;
 use crate::volume;
 
@@ -90,6 +89,23 @@ pub struct Applied {
 /// # Errors
 /// Returns the error of the first denied command. The draft must be discarded then.
 pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
+    let deployed: Vec<ServiceId> = commands.iter().filter_map(deployed_service).collect();
+    with_consequences(draft, &deployed, |draft| run_with_handover(draft, commands, ctx))
+}
+
+/// Returns the existing service that a command updates or rolls back.
+fn deployed_service(command: &Command) -> Option<ServiceId> {
+    let (Command::UpdateService { id, .. } | Command::RollBackService { id, .. }) = command else {
+        return None;
+    };
+    Some(*id)
+}
+
+fn run_with_handover(
+    draft: &mut Draft,
+    commands: &[Command],
+    ctx: &mut Context<'_>,
+) -> Result<Vec<Applied>, Denied> {
     let start = draft.checkpoint();
     let givers = handover::release(draft, commands);
     let mut result = run_all(draft, commands, ctx);
@@ -105,14 +121,7 @@ pub fn apply(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> 
             ))
         });
     }
-    let applied = result?;
-    for id in draft.changed_services() {
-        let is_deployed = applied.iter().any(|one| one.id == id.as_str());
-        rotation::keep_finished(draft, &id, if is_deployed { Trigger::Deploy } else { Trigger::Data });
-    }
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
-    Ok(applied)
+    result
 }
 
 fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
@@ -180,7 +189,7 @@ fn run(
         }
         Command::CreateService(named) => {
             let prefix = id_prefix(&named.spec.annotations.name);
-            let id = service::create_alone(draft, named.resolved(draft)?, ctx, &prefix)?;
+            let id = service::create_with_prefix(draft, named.resolved(draft)?, ctx, &prefix)?;
             named.safeguards.add_to(draft, &id);
             id.to_string()
         }
@@ -195,7 +204,7 @@ fn run(
         }
         Command::RemoveService(name) => {
             let id = resolve::service(draft, name)?.id;
-            service::remove_alone(draft, &id)?;
+            service::remove(draft, &id)?;
             id.to_string()
         }
         Command::RemoveData(kind, name) => {
@@ -218,7 +227,7 @@ fn run(
 fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
     let current = unchanged(draft, id, version)?;
     let before = service::get(draft, id)?.spec_version;
-    service::update_alone(draft, id, current, spec)?;
+    service::update(draft, id, current, spec)?;
     let updated = service::get(draft, id)?;
     let mut updated = change::retry(draft, &updated).unwrap_or(updated);
     if updated.pending.is_none() {
@@ -234,7 +243,7 @@ fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: Option<u64>) -
     let before = service::get(draft, id)?.spec_version;
     match to {
         Some(number) => service::rollback_to(draft, id, number)?,
-        None => service::rollback_alone(draft, id, current)?,
+        None => service::rollback(draft, id, current)?,
     }
     let mut rolled = service::get(draft, id)?;
     if rolled.spec_version != before && dependency::runs_once(draft, &rolled) {

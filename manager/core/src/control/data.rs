@@ -20,7 +20,8 @@ use super::Denied;
 use crate::context::Context;
 use crate::domain::certificate::user_of;
 use crate::domain::label_domain;
-use crate::service::rotation::{self, Trigger};
+use crate::service::consequence::with_consequences;
+use crate::service::rotation;
 use crate::store::{Draft, View};
 
 /// Creates a secret or config.
@@ -68,14 +69,17 @@ pub fn update(
     ctx: &mut Context<'_>,
 ) -> Result<Updated, Denied> {
     let has_content = content.is_some();
-    let (newest, is_new) = put_version(draft, id, content, labels, ctx)?;
-    let mut affected = if has_content { rotation::affected(draft, &newest) } else { Vec::new() };
-    if is_new {
-        rotation::follow(draft, &newest);
-    } else if has_content {
-        rotation::repeat(draft, &newest);
-    }
-    affected.retain(|id| !rotation::keep_finished(draft, id, Trigger::Data));
+    let (newest, mut affected) = with_consequences(draft, &[], |draft| {
+        let (newest, is_new) = put_version(draft, id, content, labels, ctx)?;
+        let affected = if has_content { rotation::affected(draft, &newest) } else { Vec::new() };
+        if is_new {
+            rotation::follow(draft, &newest);
+        } else if has_content {
+            rotation::repeat(draft, &newest);
+        }
+        Ok((newest, affected))
+    })?;
+    affected.retain(|id| !rotation::has_only_finished_slots(draft, id));
     let names = affected.iter().filter_map(|id| Some(draft.service(id)?.spec.annotations.name.clone()));
     Ok(Updated { id: newest.id, revision: newest.revision, services: names.collect() })
 }
@@ -102,8 +106,6 @@ pub(super) fn put_version(
         draft.put_data(DataObject { is_superseded: true, ..DataObject::clone(&newest) });
     }
     draft.put_data(next.clone());
-    // A label marks the config with the settings of a removed Traefik.
-    label_domain::follow(draft);
     Ok((next, is_new))
 }
 
@@ -139,7 +141,6 @@ pub fn remove(draft: &mut Draft, id: &DataId) -> Result<(), Denied> {
     for version in versions {
         draft.delete_data(&version);
     }
-    label_domain::follow(draft);
     label_domain::may_drop(draft, &data)
 }
 

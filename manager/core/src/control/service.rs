@@ -12,12 +12,13 @@ use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::valid;
 
-use super::{Denied, admission, history, in_sequence, user_namespace};
+use super::{Denied, admission, history, in_sequence, stack_limit, user_namespace};
 use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
-use crate::domain::label_domain;
-use crate::service::rotation::{self, Trigger};
+use crate::domain::former;
+use crate::service::change::Rollback;
+use crate::service::consequence::with_consequences;
 use crate::service::{change, pre_deploy, release};
 use crate::store::Draft;
 use crate::volume;
@@ -28,14 +29,11 @@ use crate::volume;
 /// Fails if the spec is invalid, the name is taken (ignoring case), a network does not exist, a port is in use by
 /// another service, or there is no ingress network for published ports.
 pub fn create(draft: &mut Draft, spec: ServiceSpec, ctx: &mut Context<'_>) -> Result<ServiceId, Denied> {
-    let id = create_alone(draft, spec, ctx, "")?;
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
-    Ok(id)
+    create_with_prefix(draft, spec, ctx, "")
 }
 
-/// Does the same as [`create`], without the domains of other services. The id begins with `prefix`.
-pub(super) fn create_alone(
+/// Does the same as [`create`], with an id that begins with `prefix`.
+pub(super) fn create_with_prefix(
     draft: &mut Draft,
     mut spec: ServiceSpec,
     ctx: &mut Context<'_>,
@@ -47,16 +45,18 @@ pub(super) fn create_alone(
         return Err(Denied::AlreadyExists { kind: "service", name });
     }
     let id = ServiceId::new(format!("{prefix}{}", &ctx.ids.next_id()[prefix.len()..]));
-    volume::control::choose_follow(None, &mut spec);
-    admission::admit(draft, &id, &mut spec)?;
-    user_namespace::choose(draft, None, &mut spec)?;
-    let pending = pre_deploy::control::first(&spec, draft.now());
-    // Only a later deploy of a stack has an earlier state that depends on the result.
-    let is_unproven = spec.revision() > 1 && !spec.mode.is_job() && spec.schedule.is_none();
-    let mut service = Service { id, spec, spec_version: 1, pending, is_unproven, ..Service::default() };
-    release::hold_from(&mut service, draft.now());
-    draft.put_service(service);
-    Ok(id)
+    with_consequences(draft, &[], |draft| {
+        volume::control::choose_follow(None, &mut spec);
+        admission::admit(draft, &id, &mut spec)?;
+        user_namespace::choose(draft, None, &mut spec)?;
+        let pending = pre_deploy::control::first(&spec, draft.now());
+        // Only a later deploy of a stack has an earlier state that depends on the result.
+        let is_unproven = spec.revision() > 1 && !spec.mode.is_job() && spec.schedule.is_none();
+        let mut service = Service { id, spec, spec_version: 1, pending, is_unproven, ..Service::default() };
+        release::hold_from(&mut service, draft.now());
+        draft.put_service(service);
+        Ok(id)
+    })
 }
 
 /// Replaces the spec of a service. `version` is the version of the service on which the spec is based.
@@ -67,23 +67,8 @@ pub(super) fn create_alone(
 /// # Errors
 /// Fails if there is no such service, it has changed since `version`, the spec is invalid or has another name or kind
 /// of mode, or [`create`] would deny its networks or ports.
-pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) -> Result<(), Denied> {
-    update_alone(draft, id, version, spec)?;
-    pre_deploy::control::fail_awaiting(draft, id, &[]);
-    rotation::keep_finished(draft, id, Trigger::Deploy);
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
-    Ok(())
-}
-
-/// Does the same as [`update`], without the domains of other services.
-pub(super) fn update_alone(
-    draft: &mut Draft,
-    id: &ServiceId,
-    version: u64,
-    mut spec: ServiceSpec,
-) -> Result<(), Denied> {
-    let mut service = get(draft, id)?;
+pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, mut spec: ServiceSpec) -> Result<(), Denied> {
+    let service = get(draft, id)?;
     in_sequence(service.meta.version, service.spec_at, version)?;
     valid::service(&spec)?;
     if spec.annotations.name != service.spec.annotations.name {
@@ -92,9 +77,16 @@ pub(super) fn update_alone(
     if !same_kind(service.spec.mode, spec.mode) {
         return Err(Denied::Unsupported("service mode change is not allowed"));
     }
-    volume::control::choose_follow(Some(&service.spec), &mut spec);
-    admission::admit(draft, id, &mut spec)?;
-    user_namespace::choose(draft, Some(&service.spec), &mut spec)?;
+    with_consequences(draft, &[*id], |draft| {
+        volume::control::choose_follow(Some(&service.spec), &mut spec);
+        admission::admit(draft, id, &mut spec)?;
+        user_namespace::choose(draft, Some(&service.spec), &mut spec)?;
+        replace(draft, service, spec)
+    })
+}
+
+/// Gives the service an admitted spec, or makes that its pending release.
+fn replace(draft: &mut Draft, mut service: Service, spec: ServiceSpec) -> Result<(), Denied> {
     let is_first = service.is_unreleased();
     if pre_deploy::control::defer(draft, &mut service, &spec, draft.now())? {
         draft.put_service(service);
@@ -125,20 +117,13 @@ pub(super) fn update_alone(
 /// Fails if there is no such service, it has changed since `version`, it has no previous spec that worked, or a network
 /// or port of that spec is not available any more.
 pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
-    rollback_alone(draft, id, version)?;
-    rotation::keep_finished(draft, id, Trigger::Deploy);
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
-    Ok(())
-}
-
-/// Does the same as [`rollback`], without the domains of other services.
-pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     let mut service = get(draft, id)?;
     in_sequence(service.meta.version, service.spec_at, version)?;
     if pre_deploy::control::defer_rollback(&mut service, draft.now()) {
-        draft.put_service(service);
-        return Ok(());
+        return with_consequences(draft, &[*id], |draft| {
+            draft.put_service(service);
+            Ok(())
+        });
     }
     let Some(previous) = service.rollback_spec().cloned() else {
         let name = &service.spec.annotations.name;
@@ -150,15 +135,15 @@ pub(super) fn rollback_alone(draft: &mut Draft, id: &ServiceId, version: u64) ->
             ),
         }));
     };
-    begin_rollback(draft, service, previous)
+    begin_rollback(draft, service, previous, Rollback::Requested)
 }
 
-/// Does the same as [`rollback_alone`] with a [version](history::restored) of the service, and drops a pending release.
+/// Does the same as [`rollback`] with a [version](history::restored) of the service, and drops a pending release.
 pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Result<(), Denied> {
     let mut service = get(draft, id)?;
     let spec = history::restored(draft, &service, number)?;
     if service.is_unreleased() {
-        return rollback_alone(draft, id, service.meta.version);
+        return rollback(draft, id, service.meta.version);
     }
     pre_deploy::control::abandon(&mut service, RunState::Cancelled, String::new(), draft.now());
     service.pending = None;
@@ -167,22 +152,34 @@ pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Res
         let is_of = |spec: &ServiceSpec| migration.spec.task.is_same_release(&spec.task);
         migration.spec_version = if is_of(&service.spec) && !is_of(&spec) { service.spec_version } else { 0 };
     }
-    begin_rollback(draft, service, spec)
+    begin_rollback(draft, service, spec, Rollback::Requested)
 }
 
-fn begin_rollback(draft: &mut Draft, mut service: Service, mut previous: ServiceSpec) -> Result<(), Denied> {
-    let from = service.spec_version;
-    admission::admit(draft, &service.id, &mut previous)?;
-    change::roll_back(draft, &mut service, previous);
-    service.update_status = Some(UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: draft.now(),
-        message: "manually requested rollback".into(),
-        ..UpdateStatus::default()
-    });
-    pre_deploy::control::note_rollback(&mut service, from, draft.now());
-    draft.put_service(service);
-    Ok(())
+/// Gives a service an earlier spec.
+///
+/// # Errors
+/// Fails if that spec cannot be admitted any more.
+pub(crate) fn begin_rollback(
+    draft: &mut Draft,
+    service: Service,
+    mut earlier: ServiceSpec,
+    rollback: Rollback<'_>,
+) -> Result<(), Denied> {
+    let is_automatic = rollback != Rollback::Requested;
+    with_consequences(draft, &[service.id], |draft| {
+        admission::admit(draft, &service.id, &mut earlier)?;
+        if is_automatic {
+            stack_limit::check_rollback(draft, &service, &earlier)?;
+        }
+        let mut rolled = service.clone();
+        change::roll_back(draft, &mut rolled, earlier, rollback, draft.now());
+        draft.put_service(rolled);
+        // A user's rollback of a stack has a command for the service that gave the domain.
+        if is_automatic {
+            former::give_back(draft, &service);
+        }
+        Ok(())
+    })
 }
 
 /// Removes a service. Its tasks are stopped, and deleted once they have ended.
@@ -190,27 +187,21 @@ fn begin_rollback(draft: &mut Draft, mut service: Service, mut previous: Service
 /// # Errors
 /// Fails if there is no such service.
 pub fn remove(draft: &mut Draft, id: &ServiceId) -> Result<(), Denied> {
-    remove_alone(draft, id)?;
-    label_domain::follow(draft);
-    crate::job::cronjob::follow(draft);
-    Ok(())
-}
-
-/// Does the same as [`remove`], without the domains of other services.
-pub(super) fn remove_alone(draft: &mut Draft, id: &ServiceId) -> Result<(), Denied> {
     let service = get(draft, id)?;
-    let (mut releases, now) = (Releases::default(), draft.now());
-    for (network, addrs) in &service.endpoint.vips {
-        releases.add_vips(&service, *network, addrs, now);
-    }
-    for network in releases.networks(draft, now) {
-        draft.put_network(network);
-    }
-    if let Some(ingress) = endpoint::remember(draft, &service) {
-        draft.put_network(ingress);
-    }
-    draft.delete_service(id);
-    Ok(())
+    with_consequences(draft, &[], |draft| {
+        let (mut releases, now) = (Releases::default(), draft.now());
+        for (network, addrs) in &service.endpoint.vips {
+            releases.add_vips(&service, *network, addrs, now);
+        }
+        for network in releases.networks(draft, now) {
+            draft.put_network(network);
+        }
+        if let Some(ingress) = endpoint::remember(draft, &service) {
+            draft.put_network(ingress);
+        }
+        draft.delete_service(id);
+        Ok(())
+    })
 }
 
 /// Returns a spec without the values that have no effect.
@@ -218,7 +209,7 @@ pub(crate) fn without_sent(spec: &ServiceSpec) -> ServiceSpec {
     ServiceSpec { sent: String::new(), ..spec.clone() }
 }
 
-pub(super) fn get(draft: &Draft, id: &ServiceId) -> Result<Service, Denied> {
+pub(crate) fn get(draft: &Draft, id: &ServiceId) -> Result<Service, Denied> {
     draft.service(id).map(|service| Service::clone(service)).ok_or_else(|| Denied::not_found("service", id))
 }
 

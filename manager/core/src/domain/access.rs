@@ -20,7 +20,6 @@ use swarm_types::network::port_source::PortSources;
 use swarm_types::service::Service;
 
 use crate::domain::label_domain::{self, middleware};
-use crate::service::pre_deploy::control::follow_labels;
 use crate::store::{Draft, Event, Object, View};
 use gate::Gate;
 pub(crate) use login::lost_logins;
@@ -197,7 +196,7 @@ fn as_requested(view: &View) -> View {
     for service in view.services().filter(|service| service.has_open_release()) {
         draft.put_service(Service { spec: service.newest_spec().clone(), ..Service::clone(service) });
     }
-    follow_labels(&mut draft);
+    label_domain::follow(&mut draft);
     View::clone(&draft)
 }
 

@@ -166,7 +166,6 @@ pub(crate) fn selects(traefik: &ServiceSpec, spec: &ServiceSpec) -> bool {
 
 /// Works out the domains of all services again, after changes of services that their labels may refer to.
 pub(crate) fn follow(draft: &mut Draft) {
-    crate::control::stack_limit::mark(draft);
     if !kept::is_changed(draft) {
         return;
     }

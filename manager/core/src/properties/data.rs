@@ -42,7 +42,8 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 /// Checks the tasks that a pass has placed. `before`: the view on which the pass began.
-fn check_copies(before: &View, after: &View) {
+fn check_copies(before: &View, after: &View) -> Reached {
+    let mut reached = Reached::new();
     let is_placed = |task: &&Arc<Task>| {
         task.status.state == TaskState::Assigned
             && before.task(&task.id).is_none_or(|old| old.status.state < TaskState::Assigned)
@@ -51,6 +52,7 @@ fn check_copies(before: &View, after: &View) {
         for volume in volumes(&task.spec, Owner::of(task)) {
             let known = after.volume_by_name(&volume.name).and_then(|known| known.newest());
             let Some((home, _)) = known.filter(|(home, _)| *home != task.node) else { continue };
+            reached.insert("a start without the newest data");
             let name = task.name();
             assert!(!volume.mount.follow.waits(), "{name} starts on {}, its data is on {home}", task.node);
             assert!(!task.notice.is_empty(), "{name} starts without the newest data, and has no notice");
@@ -65,9 +67,11 @@ fn check_copies(before: &View, after: &View) {
             );
         }
     }
+    reached
 }
 
-fn play(ops: &[Op]) {
+fn play(ops: &[Op]) -> Reached {
+    let mut reached = Reached::new();
     let mut world = world(&["n0", "n1", "n2"]);
     assert!(world.view().cluster().is_some(), "it has the record of the directories");
     for op in ops {
@@ -85,13 +89,11 @@ fn play(ops: &[Op]) {
             }
             _ => perform(&mut world, op),
         }
-        check_copies(&before, &world.view());
-        check_loops(&world);
+        reached.extend(check_copies(&before, &world.view()));
+        reached.extend(check_loops(&world));
     }
-    world.settle(Duration::from_secs(3 * 24 * 3600));
-    assert!(!world.pass(), "not idle at rest: {}", world.last_plan);
-    world.loops = Loops::restore(&world.view());
-    assert!(!world.pass(), "a new leader is not idle: {}", world.last_plan);
+    check_rest(&mut world, Duration::from_secs(3 * 24 * 3600));
+    reached
 }
 
 #[test]
@@ -100,17 +102,8 @@ fn a_replacement_keeps_its_reason_while_the_returned_node_has_not_reported() {
     play(&[service, Op::Pass, Op::Agents, Op::NodeState(1, 1), Op::Pass, Op::NodeState(1, 0)]);
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 256,
-        max_shrink_iters: SHRINKS,
-        max_shrink_time: SHRINK_MS,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
-
-    #[test]
-    fn no_task_starts_with_an_older_copy(ops in prop::collection::vec(op(), 1..50)) {
-        play(&ops);
-    }
+#[test]
+fn no_task_starts_with_an_older_copy() {
+    let claims = [&DATA_LOOPS[..], &["a start without the newest data"]].concat();
+    check_cases(256, prop::collection::vec(op(), 1..50), &claims, |ops| play(&ops));
 }

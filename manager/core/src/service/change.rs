@@ -3,12 +3,12 @@
 //! Reads:   a service, its tasks.
 //! Writes:  Service.spec, Service.previous_spec, Service.spec_version, Service.release, and whether both specs have worked.
 //! Never:   admits a spec.
-//! Start:   [`effect`], [`replace_spec`].
+//! Start:   [`effect`], [`replace_spec`], [`roll_back`].
 
 use std::sync::Arc;
 
 use swarm_types::service::release::{Release, Trial};
-use swarm_types::service::{Mode, Service, ServiceSpec};
+use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
 
@@ -16,9 +16,9 @@ use crate::control::history;
 use crate::monitoring::rollout;
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot;
-use crate::service::release;
 use crate::service::update::health::{Monitor, is_broken};
 use crate::service::update::trial::proof;
+use crate::service::{pre_deploy, release};
 use crate::store::View;
 
 /// Difference between two specs.
@@ -199,14 +199,38 @@ pub(crate) fn join_deploy(service: &mut Service, version: u64, at: Timestamp) {
     }
 }
 
-/// Gives the service its previous spec, as it was admitted again. The replaced spec becomes the previous one.
-pub(crate) fn roll_back(view: &View, service: &mut Service, previous: ServiceSpec) {
+/// Origin of a rollback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rollback<'a> {
+    /// A user's command. The replaced spec becomes the previous one.
+    Requested,
+    /// The failure action of an update that has failed for this reason. No previous spec remains.
+    Automatic(&'a str),
+}
+
+/// Gives the service an earlier spec, as it was admitted again.
+pub(crate) fn roll_back(
+    view: &View,
+    service: &mut Service,
+    earlier: ServiceSpec,
+    rollback: Rollback<'_>,
+    now: Timestamp,
+) {
     release::adopt(view, service);
-    service.is_previous_unproven = service.proven_spec().is_some();
-    if previous.task != service.spec.task {
+    let (from, was_unproven) = (service.spec_version, service.proven_spec().is_some());
+    if earlier.task != service.spec.task || rollback != Rollback::Requested {
         (service.is_unproven, service.release) = (false, Some(Release::default()));
     }
-    service.previous_spec = Some(Box::new(set_spec(service, previous)));
+    let replaced = set_spec(service, earlier);
+    let (previous, message) = match rollback {
+        Rollback::Requested => (Some(Box::new(replaced)), "manually requested rollback".to_owned()),
+        Rollback::Automatic(why) => (None, format!("update rolled back due to {why}")),
+    };
+    service.is_previous_unproven = was_unproven && previous.is_some();
+    service.previous_spec = previous;
+    let state = UpdateState::RollbackStarted;
+    service.update_status = Some(UpdateStatus { state, started_at: now, message, ..UpdateStatus::default() });
+    pre_deploy::control::note_rollback(service, from, now);
 }
 
 /// Replaces the spec and returns the one before. A change of the template increments its version, which begins another update.

@@ -27,7 +27,7 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency;
-use crate::service::pre_deploy::control::{abandon, follow_labels, release};
+use crate::service::pre_deploy::control::{abandon, release};
 use crate::store::{Event, Object, View};
 
 /// The control loop. Services have a run only for a short time, so it checks all of them in each pass.
@@ -124,11 +124,8 @@ fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
             service.pending = Some(Box::new(PendingRelease { awaited_failure, ..pending.clone() }));
         }
         Next::Fail(why) => abandon(&mut service, RunState::Failed, why, ctx.now),
-        Next::Release => match release(plan.draft_mut(), &stored) {
-            Ok(released) => {
-                plan.put_service(released, Reason::Released);
-                return follow_labels(plan.draft_mut());
-            }
+        Next::Release => match plan.command(Reason::Released, |draft| release(draft, &stored)) {
+            Ok(()) => return,
             Err(denied) => {
                 let why = format!("the release cannot take effect anymore: {denied}");
                 abandon(&mut service, RunState::Failed, why, ctx.now);

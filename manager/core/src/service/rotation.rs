@@ -105,12 +105,11 @@ pub(crate) fn affected(view: &View, newest: &DataObject) -> Vec<ServiceId> {
 }
 
 /// If a command has changed only versions in the template of a service, lets its finished slots count for the new template.
-/// Call it after the last change of the service. Returns true if that applies to all its slots.
-pub(crate) fn keep_finished(draft: &mut Draft, id: &ServiceId, trigger: Trigger) -> bool {
+pub(crate) fn keep_finished(draft: &mut Draft, id: &ServiceId, trigger: Trigger) {
     let base = draft.base().clone();
-    let Some((old, new)) = base.service(id).zip(draft.service(id).cloned()) else { return false };
+    let Some((old, new)) = base.service(id).zip(draft.service(id).cloned()) else { return };
     if old.spec_version == new.spec_version || !is_rotation(&old.spec.task, &new.spec.task, trigger) {
-        return false;
+        return;
     }
     if old.is_scheduled() {
         // A job whose schedule was removed would run at once.
@@ -119,7 +118,7 @@ pub(crate) fn keep_finished(draft: &mut Draft, id: &ServiceId, trigger: Trigger)
             runs.spec_version = new.spec_version;
         }
         draft.put_service(new);
-        return false;
+        return;
     }
     let (finished, open): (Vec<Slot>, Vec<Slot>) =
         slot::of_service(&base, id).partition(|slot| is_finished(&base, old, slot, trigger));
@@ -132,7 +131,14 @@ pub(crate) fn keep_finished(draft: &mut Draft, id: &ServiceId, trigger: Trigger)
     for task in open.iter().flat_map(Slot::wanted).filter(may_finish) {
         draft.require_unchanged(Key::Task(task.id));
     }
-    !finished.is_empty() && open.is_empty()
+}
+
+/// True if [`keep_finished`] has kept all slots of a service, so that no task gets the new version.
+pub(crate) fn has_only_finished_slots(draft: &Draft, id: &ServiceId) -> bool {
+    let Some((old, new)) = draft.base().service(id).zip(draft.service(id)) else { return false };
+    let is_kept = |slot: Slot| slot.newest().is_some_and(|last| last.spec_version == new.spec_version);
+    let mut slots = slot::of_service(draft, id).peekable();
+    old.spec_version != new.spec_version && slots.peek().is_some() && slots.all(is_kept)
 }
 
 fn is_rotation(old: &TaskSpec, new: &TaskSpec, trigger: Trigger) -> bool {

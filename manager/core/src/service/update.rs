@@ -224,11 +224,11 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
             Some(task) => format!("failure or early termination of task {task}"),
             None => "failure of a task".to_owned(),
         };
-        return fail(plan, ctx, &service, &progress, started, &why);
+        return fail(plan, &service, &progress, started, &why);
     }
     if let Some(why) = progress.no_room.as_ref().filter(|_| policy.failure_action != FailureAction::Continue)
     {
-        return fail(plan, ctx, &service, &progress, started, why);
+        return fail(plan, &service, &progress, started, why);
     }
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
@@ -297,7 +297,7 @@ fn advance(
             // Checked once a step, because all slots have the same template.
             let closed = gate.get_or_insert_with(|| no_room_for(plan, service));
             if let Some(why) = closed.clone() {
-                return fail(plan, ctx, service, progress, started, &why);
+                return fail(plan, service, progress, started, &why);
             }
         }
         let before = plan.fresh().len();

@@ -39,6 +39,8 @@ pub struct Draft {
     before: Vec<Option<Object>>,
     requires: BTreeSet<Key>,
     level_for_stack_user: Option<u32>,
+    /// True inside [`crate::service::consequence::with_consequences`].
+    pub(crate) defers_consequences: bool,
 }
 
 /// Position in a draft to which [`Draft::rollback`] returns.
@@ -71,6 +73,7 @@ impl Draft {
             before: Vec::new(),
             requires: BTreeSet::new(),
             level_for_stack_user: None,
+            defers_consequences: false,
         }
     }
     /// Marks the draft as that of a user who is limited to stacks: see [`crate::control::stack_limit`]. `level` is the feature
@@ -152,12 +155,12 @@ impl Draft {
     pub fn changes(&self) -> &[Change] {
         &self.changes
     }
-    /// Returns the services that were created or updated.
-    pub(crate) fn changed_services(&self) -> std::collections::BTreeSet<ServiceId> {
+    /// Returns the services that were created or updated after the first `start` changes.
+    pub(crate) fn services_changed_since(&self, start: usize) -> BTreeSet<ServiceId> {
         let id = |change: &Change| {
             if let Change::PutService(service, _) = change { Some(service.id) } else { None }
         };
-        self.changes.iter().filter_map(id).collect()
+        self.changes[start..].iter().filter_map(id).collect()
     }
     /// Returns the number of changes.
     pub fn len(&self) -> usize {
@@ -171,6 +174,18 @@ impl Draft {
     /// Returns the object before each change.
     pub(crate) fn before(&self) -> &[Option<Object>] {
         &self.before
+    }
+
+    /// Returns the objects of [`Draft::require_unchanged`].
+    pub(crate) fn required(&self) -> &BTreeSet<Key> {
+        &self.requires
+    }
+    /// Repeats a change of another draft.
+    pub(crate) fn repeat(&mut self, change: &Change) -> bool {
+        match change.object() {
+            Some(object) => self.put(object),
+            None => self.delete(change.key(), change.clone()),
+        }
     }
 
     /// Returns a checkpoint for [`Draft::rollback`].
@@ -229,7 +244,7 @@ impl Draft {
     /// Returns the transaction: one change for each object, in an order in which each can be applied. The exception is a
     /// [`handover`].
     pub fn into_transaction(self) -> Transaction {
-        let Draft { view, now, changes, before, mut requires, base, level_for_stack_user: _ } = self;
+        let Draft { view, now, changes, before, mut requires, base, .. } = self;
         // By object, then in order: the first change has the original object, the last one the final one.
         let mut order: Vec<(Key, usize)> = changes.iter().map(Change::key).zip(0..).collect();
         order.sort_unstable();

@@ -24,7 +24,7 @@ enum Overlap {
 /// Returns a warning for each such setting that a command introduces.
 pub(crate) fn warnings(draft: &Draft) -> Vec<String> {
     let mut warnings = Vec::new();
-    for service in draft.changed_services().iter().filter_map(|id| draft.service(id)) {
+    for service in draft.services_changed_since(0).iter().filter_map(|id| draft.service(id)) {
         let known =
             draft.base().service(&service.id).map(|old| overlaps(draft, &old.spec)).unwrap_or_default();
         let name = &service.spec.annotations.name;

@@ -197,7 +197,8 @@ fn a_release_with_a_step_returns_to_the_secret_of_its_version() {
     assert!(world.web().has_open_release());
     let released_secret = |world: &World| {
         let mut draft = Draft::new(world.store.view(), Timestamp(9000));
-        let released = pre_deploy::control::release(&mut draft, &world.web()).unwrap();
+        pre_deploy::control::release(&mut draft, &world.web()).unwrap();
+        let released = draft.service(&world.web().id).unwrap();
         draft.data_object(&released.spec.task.container.data[0].id).unwrap().spec.content.clone()
     };
     assert_eq!(released_secret(&world), Content::from(vec![0]));

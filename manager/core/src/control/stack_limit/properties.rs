@@ -19,7 +19,7 @@ use swarm_types::time::Timestamp;
 use super::*;
 use crate::context::Context;
 use crate::control::apply::{self, NamedNetworks, Safeguards};
-use crate::control::{admission, data, service};
+use crate::control::{data, service};
 use crate::domain::certificate;
 use crate::domain::label_domain::middleware;
 use crate::store::Store;
@@ -178,13 +178,14 @@ impl World {
     /// Rolls `shop_web` back as the leader does after a failed update; none if it has no previous spec.
     fn fail_update(&mut self) -> Option<Result<(), String>> {
         let web = Service::clone(self.store.view().service_by_name("shop_web")?);
-        let mut spec = web.previous_spec.as_deref()?.clone();
+        let spec = web.previous_spec.as_deref()?.clone();
         Some(self.run(false, |draft, _| {
-            admission::admit(draft, &web.id, &mut spec)?;
-            check_rollback(draft, &web, &spec)?;
-            draft.put_service(Service { spec, previous_spec: None, ..web });
-            label_domain::follow(draft);
-            Ok(())
+            crate::control::service::begin_rollback(
+                draft,
+                web,
+                spec,
+                crate::service::change::Rollback::Automatic(""),
+            )
         }))
     }
 

@@ -184,14 +184,15 @@ fn put(draft: &mut Draft, service: &Service, kept: &Kept) {
     draft.put_data(DataObject { id, kind: DataKind::Config, spec, revision: 1, ..DataObject::default() });
 }
 
-/// Checks that no name changes with the removal of a config, which the draft contains.
+/// Updates the domains after the removal of a config, which the draft contains, and checks that none of them changes.
 ///
 /// # Errors
 /// Names the services that depend on what is kept of a removed Traefik.
-pub(crate) fn may_drop(draft: &Draft, config: &DataObject) -> Result<(), Denied> {
+pub(crate) fn may_drop(draft: &mut Draft, config: &DataObject) -> Result<(), Denied> {
     let Some(kept) = Kept::of(&config.spec).filter(|_| config.kind == DataKind::Config) else {
         return Ok(());
     };
+    super::follow(draft);
     if Proxy::of(&kept.service, &kept.settings).is_unclear() {
         return Ok(());
     }

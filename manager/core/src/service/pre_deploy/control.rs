@@ -16,8 +16,8 @@ use swarm_types::time::Timestamp;
 
 use crate::control::service::{is_paused_or_rolled_back, without_sent};
 use crate::control::{Denied, admission};
-use crate::domain::label_domain;
 use crate::service::change::{self, Effect, Kind, Phase, effect, replace_spec};
+use crate::service::consequence::with_consequences;
 use crate::service::release::hold_from;
 use crate::store::{Draft, View};
 
@@ -110,7 +110,12 @@ fn amend(view: &View, service: &mut Service, spec: &ServiceSpec, now: Timestamp)
 /// Fails the releases that await the step of a service, if a command has replaced its release and not `deployed` them too.
 pub(crate) fn fail_awaiting(draft: &mut Draft, id: &ServiceId, deployed: &[ServiceId]) {
     let Some((old, new)) = draft.base().service(id).cloned().zip(draft.service(id).cloned()) else { return };
-    if !old.has_open_release() || old.newest_spec().task == new.newest_spec().task {
+    let Some(pending) = old.pending.as_deref().filter(|pending| pending.is_open()) else { return };
+    let has_taken_effect =
+        new.migration.as_ref().is_some_and(|one| one.at == pending.run.since && !one.is_rolled_back);
+    // The others see a cancelled release by themselves, as long as it is stored.
+    let spec = new.pending.as_ref().map_or(&new.spec, |pending| &pending.spec);
+    if has_taken_effect || spec.task == pending.spec.task {
         return;
     }
     let view = View::clone(draft);
@@ -222,11 +227,19 @@ pub(crate) fn refresh_data(view: &View, service: &Service, task: &mut TaskSpec) 
     Ok(())
 }
 
-/// Returns the service with the spec of its pending release. The caller stores it, and then calls [`follow_labels`].
+/// Gives the service the spec of its pending release.
 ///
 /// # Errors
 /// Fails if a network, a secret or a port of that spec is not available any more.
-pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
+pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<(), Denied> {
+    with_consequences(draft, &[service.id], |draft| {
+        let service = released(draft, service)?;
+        draft.put_service(service);
+        Ok(())
+    })
+}
+
+fn released(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
     let mut service = service.clone();
     let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
         hold_from(&mut service, Timestamp::ZERO);
@@ -252,11 +265,6 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<Service, D
     Ok(service)
 }
 
-/// Updates the domains of other services, which may depend on the labels of one that is released or rolled back.
-pub(crate) fn follow_labels(draft: &mut Draft) {
-    label_domain::follow(draft);
-}
-
 /// Lets the services that one transaction has created or updated wait for all steps among them, so that a failure leaves
 /// them all as they are. Services that a step depends on wait only for the steps of their own dependencies.
 ///
@@ -268,7 +276,6 @@ pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<()
         pending.is_some_and(|pending| pending.has_step && pending.is_open())
     };
     let steps: Vec<ServiceId> = changed.iter().copied().filter(has_step).collect();
-    changed.iter().for_each(|id| fail_awaiting(draft, id, changed));
     if steps.is_empty() {
         return Ok(());
     }

@@ -14,19 +14,18 @@ use swarm_types::time::Timestamp;
 
 use super::status::{is_rollback, put_status};
 use super::{Next, Progress};
-use crate::context::Context;
-use crate::control::{admission, stack_limit};
-use crate::domain::former;
+use crate::control::Denied;
+use crate::control::service::{begin_rollback, get};
+use crate::domain::access;
 use crate::orchestrator::new_task::set_desired;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::pre_deploy;
-use crate::store::{Draft, View};
+use crate::service::change::Rollback;
+use crate::store::Draft;
 
 /// Pauses the update, or begins a rollback if that is requested and possible.
 pub(super) fn fail(
     plan: &mut Plan,
-    ctx: &Context<'_>,
     service: &Service,
     progress: &Progress,
     started_at: Timestamp,
@@ -41,12 +40,8 @@ pub(super) fn fail(
         {
             spec.mode = service.spec.mode;
         }
-        let admitted = admission::admit(plan.draft_mut(), &service.id, &mut spec);
-        match admitted.and_then(|()| stack_limit::check_rollback(plan.draft_mut(), service, &spec)) {
-            Ok(()) => {
-                roll_back(plan, ctx, service, spec, &why);
-                return Next::More;
-            }
+        match plan.command(Reason::RollbackStarted, |draft| roll_back(draft, service, spec, &why)) {
+            Ok(()) => return Next::More,
             // A network was removed, or a port belongs to another service now: new tasks would wait for it forever, and
             // the running ones would be stopped.
             Err(denied) => why = format!("{why}; the previous spec can no longer be restored: {denied}"),
@@ -73,30 +68,10 @@ pub(super) fn fail(
     Next::Nothing
 }
 
-fn roll_back(plan: &mut Plan, ctx: &Context<'_>, service: &Service, spec: ServiceSpec, why: &str) {
-    let status = UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: ctx.now,
-        completed_at: Timestamp::ZERO,
-        message: format!("update rolled back due to {why}"),
-    };
-    let mut rolled = Service {
-        spec,
-        previous_spec: None,
-        is_unproven: false,
-        release: Some(Release::default()),
-        spec_version: service.spec_version + 1,
-        update_status: Some(status),
-        ..service.clone()
-    };
-    pre_deploy::control::note_rollback(&mut rolled, service.spec_version, ctx.now);
-    let mut after = Draft::new(View::clone(plan), ctx.now);
-    after.put_service(rolled.clone());
-    former::give_back(&mut after, service);
-    // The sites of other services may use the middlewares in its labels.
-    pre_deploy::control::follow_labels(&mut after);
-    rolled.opened_by_rollback = crate::domain::access::warnings(after.base(), &after);
-    plan.put_service(rolled, Reason::RollbackStarted);
-    former::give_back(plan.draft_mut(), service);
-    pre_deploy::control::follow_labels(plan.draft_mut());
+fn roll_back(draft: &mut Draft, service: &Service, spec: ServiceSpec, why: &str) -> Result<(), Denied> {
+    begin_rollback(draft, service.clone(), spec, Rollback::Automatic(why))?;
+    // No caller gets these warnings as a response.
+    let opened_by_rollback = access::warnings(draft.base(), draft);
+    draft.put_service(Service { opened_by_rollback, ..get(draft, &service.id)? });
+    Ok(())
 }
