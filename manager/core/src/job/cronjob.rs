@@ -59,12 +59,13 @@ pub(crate) fn follow(draft: &mut Draft) {
         return;
     }
     let before = program(draft.base()).map(|service| zone_of(&service.spec));
-    if before.is_some() == program(draft).is_some() {
-        return;
-    }
+    let has_switched = before.is_some() != program(draft).is_some();
+    // Otherwise only the services of this draft: they were admitted before it had come to its last state.
+    let changed = draft.services_changed_since(0);
+    let is_due =
+        |one: &&Arc<Service>| !has_own_schedule(&one.spec) && (has_switched || changed.contains(&one.id));
     let zone = before.unwrap_or_default();
-    let services: Vec<Arc<Service>> =
-        draft.services().filter(|one| !has_own_schedule(&one.spec)).cloned().collect();
+    let services: Vec<Arc<Service>> = draft.services().filter(is_due).cloned().collect();
     for service in services {
         let schedule = of_labels(draft, &service.spec, &zone);
         if schedule != service.spec.schedule {

@@ -372,3 +372,16 @@ fn the_history_of_a_job_is_as_long_as_a_new_leader_would_keep_it() {
         20_000,
     );
 }
+
+/// The step defers the update of swarm-cronjob, which had already given up its jobs when the new one was admitted.
+#[test]
+fn a_new_job_belongs_to_a_program_whose_replacement_waits_for_a_step() {
+    let release =
+        |role, variant, has_step| Release { role, variant, crashes: false, has_step, needs_database: false };
+    let deploy = vec![
+        release(Role::Cronjob, 0, false),
+        release(Role::Labelled, 1, false),
+        release(Role::Site, 0, true),
+    ];
+    play(&[Action::Remove(Role::Labelled), Action::Deploy(deploy)], 20_000);
+}
