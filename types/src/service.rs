@@ -39,6 +39,11 @@ pub struct Service {
     pub spec_at: u64,
     /// Counter of changes of [`ServiceSpec::task`]. Each task stores the number from which it was created.
     pub spec_version: u64,
+    /// Identity of the template: the `spec_version` at which the service first had it. A rollback returns to an earlier number.
+    /// 0: a manager before 0.6.0 has written the service since it got the template.
+    pub release_number: u64,
+    /// The same for the template of `previous_spec`.
+    pub previous_release_number: u64,
     /// Spec before the last change. While an update has not succeeded, it is the last spec that worked.
     pub previous_spec: Option<Box<ServiceSpec>>,
     /// True from a change of the template until that is known to work.

@@ -139,6 +139,8 @@ pub struct Task {
     pub spec: Arc<TaskSpec>,
     /// Value of [`crate::service::Service::spec_version`] when the task was created, or after a later rotation if it had finished.
     pub spec_version: u64,
+    /// [`crate::service::Service::release_number`] of the template from which the task was created; 0: unknown.
+    pub release_number: u64,
     /// Due time of the [run](crate::job::run::Run) that the task belongs to; zero: none.
     pub run: Timestamp,
     /// State up to which the task may proceed; only increases.

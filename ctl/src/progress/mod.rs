@@ -27,6 +27,7 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::defaults;
 use swarm_types::node::Node;
+use swarm_types::service::release::Template;
 use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, UpdateState};
@@ -223,7 +224,12 @@ impl Progress {
             task.spec_version == s.spec_version
                 || !s.spec.mode.is_job()
                     && task.spec.as_ref().is_some_and(|spec| {
-                        *spec == *s.spec.task || spec.runs_as(&s.spec.task) && self.may_stay(s, task)
+                        let template = Template {
+                            spec,
+                            version: task.spec_version,
+                            release_number: task.release_number,
+                        };
+                        template.matches(s.template()) || spec.runs_as(&s.spec.task) && self.may_stay(s, task)
                     })
         })
     }

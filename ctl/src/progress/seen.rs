@@ -1,5 +1,7 @@
 //! A task, as far as the progress of its service depends on it.
 
+use std::sync::Arc;
+
 use swarm_proto::v1;
 use swarm_types::task::TaskSpec;
 use swarm_types::task::reason::TaskReason;
@@ -24,7 +26,8 @@ pub(super) struct Seen {
     /// Number of failed attempts of the node to prepare the task.
     pub(super) failed_tries: usize,
     pub(super) spec_version: u64,
-    pub(super) spec: Option<TaskSpec>,
+    pub(super) release_number: u64,
+    pub(super) spec: Option<Arc<TaskSpec>>,
     pub(super) restarts: u64,
     pub(super) node: String,
     /// Time at which the task began to run, by the leader's clock.
@@ -47,8 +50,9 @@ impl From<v1::Task> for Seen {
             waits_for_service: reason == TaskReason::WaitsForService,
             failed_tries: 0,
             spec_version: task.spec_version,
+            release_number: task.release_number,
             // A spec that cannot be read comes from a newer version, so it differs from the current one.
-            spec: task.spec.and_then(|spec| spec.try_into().ok()),
+            spec: task.spec.and_then(|spec| spec.try_into().ok()).map(Arc::new),
             restarts: task.attempt_count,
             node: task.node_id,
             running_since: Timestamp(status.running_since_ms),

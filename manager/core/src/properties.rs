@@ -356,9 +356,8 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     use crate::scheduler::{GroupKey, filter, needs::Needs, node_info::NodeInfo, score::Score};
     let waits = |t: &&Arc<Task>| t.status.state == TaskState::Pending && t.is_wanted();
     let may_start = |t: &&Arc<Task>| {
-        view.service(&t.service).is_none_or(|service| {
-            crate::service::release::hold(view, service, &t.spec, t.spec_version).is_none()
-        })
+        view.service(&t.service)
+            .is_none_or(|service| crate::service::release::hold(view, service, t.template()).is_none())
     };
     let mut waiting: Vec<Arc<Task>> = view.tasks().filter(waits).filter(may_start).cloned().collect();
     // A group waits while the node of a task that it replaces has returned, but not reported yet.

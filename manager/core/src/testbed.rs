@@ -237,6 +237,7 @@ impl Testbed {
         let id = service.id;
         self.change(|d| {
             d.put_service(service);
+            release::number(d, &id);
         });
         id
     }

@@ -171,6 +171,8 @@ impl From<&Service> for v1::Service {
             is_repeated: s.is_repeated,
             release: s.release.map(Into::into),
             last_deploy: s.last_deploy,
+            release_number: s.release_number,
+            previous_release_number: s.previous_release_number,
         }
     }
 }
@@ -215,6 +217,8 @@ impl TryFrom<v1::Service> for Service {
             is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
             release: s.release.map(Into::into),
+            release_number: s.release_number,
+            previous_release_number: s.previous_release_number,
             last_deploy: s.last_deploy,
         })
     }

@@ -1762,6 +1762,13 @@ pub struct Service {
     /// True if the last update came from a Docker client and changed nothing.
     #[prost(bool, tag = "1080")]
     pub is_repeated: bool,
+    /// Identity of the template: the `spec_version` at which the service first had it. A rollback returns to an earlier
+    /// number. 0 if it is unknown.
+    #[prost(uint64, tag = "1200")]
+    pub release_number: u64,
+    /// The same for the template of the previous spec.
+    #[prost(uint64, tag = "1201")]
+    pub previous_release_number: u64,
 }
 /// State of the release of a service's current template.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2227,6 +2234,9 @@ pub struct Task {
     /// Number of preceding tasks in a row that nodes have rejected for a missing directory.
     #[prost(uint32, tag = "1201")]
     pub attempt_rejections: u32,
+    /// `release_number` of the template from which the task was created. 0 if it is unknown.
+    #[prost(uint64, tag = "1202")]
+    pub release_number: u64,
 }
 /// Ports on which the predecessor of a task has listened.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -249,6 +249,10 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Node.directories"),
     harmless(7, "Task.assigned_at_ms"),
     harmless(7, "Task.attempt_rejections"),
+    // Without these, the release of a task follows from its spec.
+    harmless(7, "Service.release_number"),
+    harmless(7, "Service.previous_release_number"),
+    harmless(7, "Task.release_number"),
     setting(7, "ClusterSpec.adoption"),
     harmless(7, "ClusterSpec.knows_level_7"),
 ];

@@ -1,9 +1,11 @@
 //! [`Release`]: whether tasks may start with the template of a service, and whether it has worked.
 
+use std::sync::Arc;
+
 use crate::data::DataKind;
 use crate::meta::revision;
 use crate::service::{Service, ServiceSpec};
-use crate::task::TaskSpec;
+use crate::task::{Task, TaskSpec};
 use crate::time::Timestamp;
 
 /// State of the release of a service's current template.
@@ -41,7 +43,56 @@ pub enum TrialPhase {
     Confirming,
 }
 
+/// A template, with the numbers that its tasks store.
+#[derive(Debug, Clone, Copy)]
+pub struct Template<'a> {
+    /// The settings. Those of a task may differ, for example by the time of its scheduled run.
+    pub spec: &'a Arc<TaskSpec>,
+    /// See [`Service::spec_version`].
+    pub version: u64,
+    /// See [`Service::release_number`].
+    pub release_number: u64,
+}
+
+impl Template<'_> {
+    /// True if both belong to one release. Specs are only compared if a manager before 0.6.0 has written one of them.
+    pub fn matches(self, other: Template<'_>) -> bool {
+        match (self.release_number, other.release_number) {
+            _ if self.version == other.version => true,
+            (0, _) | (_, 0) => self.spec == other.spec,
+            (own, other) => own == other,
+        }
+    }
+}
+
+impl Task {
+    /// Returns the template from which the task was created.
+    pub fn template(&self) -> Template<'_> {
+        Template { spec: &self.spec, version: self.spec_version, release_number: self.release_number }
+    }
+
+    /// True if the task belongs to the current release of the service.
+    pub fn is_of(&self, service: &Service) -> bool {
+        self.template().matches(service.template())
+    }
+}
+
 impl Service {
+    /// Returns the current template.
+    pub fn template(&self) -> Template<'_> {
+        Template { spec: &self.spec.task, version: self.spec_version, release_number: self.release_number }
+    }
+
+    /// Returns the template of [`Service::proven_spec`]. Its version is [`Release::fallback_version`].
+    pub fn proven_template(&self) -> Option<Template<'_>> {
+        let version = self.release.unwrap_or_default().fallback_version;
+        Some(Template {
+            spec: &self.proven_spec()?.task,
+            version,
+            release_number: self.previous_release_number,
+        })
+    }
+
     /// Returns [`Release::held_since`] if the release is held.
     pub fn held_since(&self) -> Option<Timestamp> {
         self.release.map(|release| release.held_since).filter(|since| !since.is_zero())

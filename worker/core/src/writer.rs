@@ -77,7 +77,8 @@ fn holder(tasks: &BTreeMap<TaskId, Entry>, new: &Task) -> Option<String> {
 /// True if the old task must end, or is the one that the new task replaces only if it has ended: the node was cut off or
 /// suspended, and the managers are about to keep the old one. An update that starts the new task first changes the spec.
 fn goes_first(old: &Entry, new: &Task) -> bool {
-    old.facts.must_stop(&old.task) || (new.relieves == old.task.id && new.spec == old.task.spec)
+    old.facts.must_stop(&old.task)
+        || (new.relieves == old.task.id && new.template().matches(old.task.template()))
 }
 
 /// True if the service of the old task has another task here that is to run with the same volume, in another slot than

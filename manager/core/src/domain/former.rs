@@ -108,10 +108,7 @@ impl Former {
             return;
         };
         self.involved.insert(service.id);
-        if !view
-            .tasks_of_service(&service.id)
-            .any(|task| task.is_wanted() && !task.spec.is_same_release(&service.spec.task))
-        {
+        if !view.tasks_of_service(&service.id).any(|task| task.is_wanted() && !task.is_of(service)) {
             return;
         }
         // The previous spec also has the restrictions that were added during the release.
@@ -154,8 +151,8 @@ impl Former {
             let Some((giver, before)) = giver(view, taker, new) else { continue };
             self.involved.extend([giver.id, taker.id]);
             let wanted = |id| view.tasks_of_service(id).filter(|task| task.is_wanted());
-            let is_ready = wanted(&taker.id)
-                .any(|task| task.status.state == TaskState::Running && task.spec == taker.spec.task);
+            let is_ready =
+                wanted(&taker.id).any(|task| task.status.state == TaskState::Running && task.is_of(taker));
             if !is_ready && wanted(&giver.id).any(|task| task.status.state == TaskState::Running) {
                 let kept = find(&before.domains, new)
                     .and_then(|old| with_rules(old, find(served, new).filter(|_| is_guarded(new))));

@@ -12,15 +12,22 @@ use swarm_types::task::Task;
 
 use crate::store::View;
 
-/// True if an update must replace the task. A different spec version alone is not enough: after a change and its
-/// rollback, tasks may already have the wanted template. Other placement rules are not enough either if the task's node
-/// satisfies them: the container would be the same (as in Swarm).
+/// True if an update must replace the task. Other placement rules are not enough if the task's node satisfies them: the
+/// container would be the same (as in Swarm).
 pub fn is_dirty(view: &View, task: &Task, service: &Service) -> bool {
     let wanted = &service.spec.task;
+    // A task that follows its volume may lack a constraint of its release.
+    let is_placed = || task.spec.placement == wanted.placement || may_stay(view, task, service);
     task.spec_version != service.spec_version
-        && !Arc::ptr_eq(&task.spec, wanted)
-        && task.spec != *wanted
-        && !(task.spec.runs_as(wanted) && may_stay(view, task, service))
+        && !((task.is_of(service) || task.spec.runs_as(wanted)) && is_placed())
+}
+
+/// True if the task counts for the last change of its service. For a job, each version is another run.
+pub(crate) fn is_current(view: &View, task: &Task, service: &Service) -> bool {
+    match service.spec.mode.is_job() {
+        true => task.spec_version == service.spec_version,
+        false => !is_dirty(view, task, service),
+    }
 }
 
 fn may_stay(view: &View, task: &Task, service: &Service) -> bool {

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::release::{self, Purpose};
+use crate::service::release::{self, Chosen, Purpose};
 use crate::store::{SlotKey, View};
 use crate::task::awaited;
 
@@ -46,7 +46,20 @@ pub fn create(
     start: Start,
     why: Reason,
 ) -> TaskId {
-    let mut task = new_task(plan, service, key, Purpose::Fill, start, ctx);
+    create_for(plan, ctx, service, key, Purpose::Fill, start, why)
+}
+
+/// Does the same as [`create`], with the template for a purpose.
+pub(super) fn create_for(
+    plan: &mut Plan,
+    ctx: &mut Context<'_>,
+    service: &Service,
+    key: SlotKey,
+    purpose: Purpose<'_>,
+    start: Start,
+    why: Reason,
+) -> TaskId {
+    let mut task = new_task(plan, service, key, purpose, start, ctx);
     task.origin.cause = cause(why);
     let id = task.id;
     plan.put_task(task, why);
@@ -178,7 +191,8 @@ fn new_task(
     start: Start,
     ctx: &mut Context<'_>,
 ) -> Task {
-    let (spec, spec_version) = release::template(view, service, key, purpose);
+    let Chosen { spec, version: spec_version, release_number } =
+        release::template(view, service, key, purpose);
     let (desired_state, start_after) = match start {
         Start::Now => (TaskState::Running, Timestamp::ZERO),
         Start::After(at) => (TaskState::Ready, at),
@@ -193,6 +207,7 @@ fn new_task(
         node: if key.slot == 0 { key.node } else { NodeId::default() },
         spec,
         spec_version,
+        release_number,
         desired_state,
         start_after,
         status: TaskStatus {

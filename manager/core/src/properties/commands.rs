@@ -281,7 +281,8 @@ fn drive_standby(world: &mut Testbed, leases: &mut Leases) {
     }
 }
 
-/// Checks that each service has the schedule and the domains that a new command would derive from its labels.
+/// Checks that each service has the schedule and the domains that a new command would derive from its labels, and that
+/// the numbers of releases agree with the templates.
 fn check_derived(world: &Testbed) -> Reached {
     let (draft, mut reached) = (Draft::new(world.view(), world.now), Reached::new());
     for service in draft.services() {
@@ -292,6 +293,14 @@ fn check_derived(world: &Testbed) -> Reached {
         label_domain::read(&draft, &service.id, &mut derived);
         assert_eq!(stored.schedule, derived.schedule, "schedule of {}", stored.annotations.name);
         assert_eq!(stored.domains, derived.domains, "domains of {}", stored.annotations.name);
+        for task in draft.tasks_of_service(&service.id).filter(|task| task.run.is_zero()) {
+            let is_same = task.spec_version == service.spec_version || task.spec == service.spec.task;
+            assert_eq!(task.is_of(service), is_same, "release of {}", task.name());
+            reached.extend(
+                (is_same && task.spec_version != service.spec_version)
+                    .then_some("a release that has returned"),
+            );
+        }
         let is_guarded =
             stored.domains.iter().any(|domain| domain.is_from_label && domain.rules.is_restricted());
         reached.extend(is_guarded.then_some("a domain with a middleware"));
@@ -336,6 +345,7 @@ fn loops_obey_after_real_commands() {
         "a schedule from labels",
         "an automatic rollback",
         "a release after a step",
+        "a release that has returned",
     ];
     let claims = [&COMMAND_LOOPS[..], &subjects].concat();
     check_cases(128, (prop::collection::vec(action(), 1..50), room()), &claims, |(actions, room)| {

@@ -29,6 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId, TaskId};
+use swarm_types::service::release::Template;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::differ_by_slot;
@@ -97,6 +98,7 @@ impl GroupKey {
 #[derive(Debug, Clone)]
 struct Group {
     spec: Arc<TaskSpec>,
+    release_number: u64,
     /// Requirements of networks and volumes; none if they must be determined again.
     needs: Option<Needs>,
     /// Waiting tasks, by slot, so that low numbers are placed first.
@@ -109,9 +111,10 @@ struct Group {
 }
 
 impl Group {
-    fn new(spec: Arc<TaskSpec>) -> Group {
+    fn new(task: &Task) -> Group {
+        let (spec, release_number) = (Arc::clone(&task.spec), task.release_number);
         let (tasks, unexplained) = (BTreeSet::new(), BTreeSet::new());
-        Group { spec, needs: None, tasks, unexplained, blocked: None, unmet: String::new() }
+        Group { spec, release_number, needs: None, tasks, unexplained, blocked: None, unmet: String::new() }
     }
 
     fn remove(&mut self, task: &Task) {
@@ -276,7 +279,7 @@ impl Scheduler {
             self.forget(task);
         } else if task.node.is_empty() {
             let key = GroupKey::waiting(task);
-            let group = self.waiting.entry(key).or_insert_with(|| Group::new(task.spec.clone()));
+            let group = self.waiting.entry(key).or_insert_with(|| Group::new(task));
             let place = (task.slot, task.id);
             if task.status.err.is_empty() {
                 group.unexplained.insert(place);
@@ -376,7 +379,12 @@ impl Scheduler {
         let Some(group) = self.waiting.get_mut(&key) else { return true };
         if let Some(service) = plan.service(&key.service).cloned() {
             self.dependent.add(&service, key);
-            group.unmet = release::hold(plan, &service, &group.spec, key.spec_version).unwrap_or_default();
+            let template = Template {
+                spec: &group.spec,
+                version: key.spec_version,
+                release_number: group.release_number,
+            };
+            group.unmet = release::hold(plan, &service, template).unwrap_or_default();
             if !group.unmet.is_empty() {
                 group.blocked = None;
                 self.changed.insert(key);
@@ -450,7 +458,7 @@ impl Scheduler {
             let Some(task) = plan.task(&id).filter(|t| waits(t)).cloned() else { continue };
             if let Some(service) = plan.service(&task.service).cloned() {
                 self.dependent_on.add(&service, node);
-                if let Some(why) = release::hold(plan, &service, &task.spec, task.spec_version) {
+                if let Some(why) = release::hold(plan, &service, task.template()) {
                     set_wait_reason(plan, &task, TaskReason::WaitsForService, &why);
                     continue;
                 }

@@ -240,6 +240,8 @@ fn set_spec(service: &mut Service, mut spec: ServiceSpec) -> ServiceSpec {
         spec.task = service.spec.task.clone();
     } else {
         service.spec_version += 1;
+        // Unknown until the consequences of the change are derived.
+        (service.release_number, service.previous_release_number) = (0, 0);
         service.update_status = None;
     }
     std::mem::replace(&mut service.spec, spec)

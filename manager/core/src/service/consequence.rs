@@ -1,15 +1,15 @@
 //! Consequence: what follows from any change of services, whether a command or a control loop has made it.
 //!
 //! Reads:   the services before and after a change.
-//! Writes:  releases that await a replaced one; finished slots; the confinement of stack-limited users; domains and schedules
-//!          that come from labels.
+//! Writes:  releases that await a replaced one; finished slots; the confinement of stack-limited users; the numbers of
+//!          releases; domains and schedules that come from labels.
 //! Never:   lets the caller choose among these steps.
 //! Start:   [`with_consequences`].
 
 use swarm_types::id::ServiceId;
 
-use super::pre_deploy;
 use super::rotation::{self, Trigger};
+use super::{pre_deploy, release};
 use crate::control::{Denied, stack_limit};
 use crate::domain::label_domain;
 use crate::job::cronjob;
@@ -48,8 +48,11 @@ fn derive(draft: &mut Draft, start: usize, deployed: &[ServiceId]) {
             rotation::keep_finished(draft, &id, Trigger::Data);
         }
     }
-    // First, because the labels of a confined service refer only to its own stack.
+    // It may change a template, and the labels of a confined service refer only to its own stack.
     stack_limit::mark(draft);
+    for id in draft.services_changed_since(start) {
+        release::number(draft, &id);
+    }
     label_domain::follow(draft);
     cronjob::follow(draft);
 }

@@ -240,7 +240,7 @@ fn is_undo_next(view: &View, service: &Service, counts: impl Fn(&Task) -> bool) 
     let Some(migration) = service.migration.as_deref().filter(|_| is_waiting) else { return false };
     let state = service.update_status.as_ref().map(|status| status.state);
     let remains = |task: &Arc<Task>| {
-        task.spec_version == migration.spec_version && task.spec != service.spec.task && counts(task)
+        task.spec_version == migration.spec_version && !task.is_of(service) && counts(task)
     };
     !matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused))
         && !view.tasks_of_service(&service.id).any(remains)

@@ -1,7 +1,7 @@
 //! Release: records whether the template of a service is held and whether it has worked, and chooses that of each new task.
 //!
 //! Reads:   a service, its tasks, the services that it depends on.
-//! Writes:  Service.release, Service.is_unproven.
+//! Writes:  Service.release, Service.is_unproven, the numbers of releases.
 //! Never:   takes a record back because tasks have crashed or were scaled away.
 //! Start:   [`template`], [`settle`].
 //!
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::node::Node;
-use swarm_types::service::release::Release;
+use swarm_types::service::release::{Release, Template};
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
@@ -26,7 +26,7 @@ use crate::orchestrator::slot::{self, Slot};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter::fits_forever;
-use crate::store::{SlotKey, View};
+use crate::store::{Draft, SlotKey, View};
 use crate::volume::pinned;
 
 /// Purpose of a new task.
@@ -40,31 +40,66 @@ pub(crate) enum Purpose<'a> {
     Join(&'a Task),
     /// It fills a slot without a task.
     Fill,
+    /// It belongs to the [`held_run`] of a job.
+    Finish,
 }
 
-/// Returns the template of a new task, and its version.
-pub(crate) fn template(
-    view: &View,
-    service: &Service,
-    key: SlotKey,
-    purpose: Purpose<'_>,
-) -> (Arc<TaskSpec>, u64) {
+/// Template of a new task.
+pub(crate) struct Chosen {
+    pub(crate) spec: Arc<TaskSpec>,
+    pub(crate) version: u64,
+    pub(crate) release_number: u64,
+}
+
+/// Numbers the templates of a changed service. One that the service or one of its tasks has had keeps its number, so that a
+/// return to it replaces no task that still has it.
+pub(crate) fn number(draft: &mut Draft, id: &ServiceId) {
+    let Some(new) = draft.service(id) else { return };
+    let old = draft.base().service(id);
+    let stored = |template: &Arc<TaskSpec>| {
+        let old = old?;
+        let is_previous = old.previous_spec.as_ref().is_some_and(|spec| spec.task == *template);
+        (old.spec.task == *template)
+            .then_some(old.release_number)
+            .or(is_previous.then_some(old.previous_release_number))
+    };
+    let of_tasks = || {
+        let (old, mut tasks) = (old?, draft.tasks_of_service(id));
+        let is_earlier = |task: &Task| {
+            ![0, old.release_number, old.previous_release_number].contains(&task.release_number)
+        };
+        Some(tasks.find(|task| is_earlier(task) && task.spec == new.spec.task)?.release_number)
+    };
+    let release_number = stored(&new.spec.task).or_else(of_tasks).unwrap_or(new.spec_version);
+    let previous_release_number = new.previous_spec.as_ref().and_then(|spec| stored(&spec.task)).unwrap_or(0);
+    if (release_number, previous_release_number) != (new.release_number, new.previous_release_number) {
+        draft.put_service(Service { release_number, previous_release_number, ..Service::clone(new) });
+    }
+}
+
+/// Returns the template of a new task.
+pub(crate) fn template(view: &View, service: &Service, key: SlotKey, purpose: Purpose<'_>) -> Chosen {
     let is_blocked = || service.is_paused() || dependency::not_ready(view, service).is_some();
     let earlier = match purpose {
         Purpose::Rollout => None,
-        Purpose::Join(other) => Some((&other.spec, other.spec_version)),
+        Purpose::Join(other) => Some(other.template()),
+        Purpose::Finish => fallback(view, service),
         Purpose::Replace(old) => {
             // A scheduled job has no rollout, so its next attempt gets a correction.
             let is_retry = service.is_scheduled() && !old.is_live();
-            (is_dirty(view, old, service) && !is_retry || is_blocked())
-                .then_some((&old.spec, old.spec_version))
+            (is_dirty(view, old, service) && !is_retry || is_blocked()).then_some(old.template())
         }
-        Purpose::Fill => fallback(view, service).filter(|(spec, _)| {
+        // With the earlier template, the new run of a job would repeat finished work.
+        Purpose::Fill if service.spec.mode.is_job() && !service.is_scheduled() => None,
+        Purpose::Fill => fallback(view, service).filter(|earlier| {
+            let spec = earlier.spec;
             // The slot of a global service is empty while its node is drained or reboots.
             let is_unreached = || {
                 key.slot == 0
                     && !service.is_scheduled()
-                    && Slot::read(view, &service.id, key).newest().is_some_and(|last| last.spec == **spec)
+                    && Slot::read(view, &service.id, key)
+                        .newest()
+                        .is_some_and(|last| last.template().matches(*earlier))
             };
             // A drained node may take only the present template. The task would be stopped and created without end.
             let takes =
@@ -73,31 +108,40 @@ pub(crate) fn template(
                 && (is_blocked() || is_unreached())
         }),
     };
-    match earlier {
-        Some((spec, version)) => (pinned::loosen(view, service, key.slot, spec), version),
-        None => (Arc::clone(&service.spec.task), service.spec_version),
-    }
+    let Template { spec, version, release_number } = earlier.unwrap_or(service.template());
+    let spec =
+        if earlier.is_some() { pinned::loosen(view, service, key.slot, spec) } else { Arc::clone(spec) };
+    Chosen { spec, version, release_number }
 }
 
-/// Returns the last template that worked and its version, if empty slots may get it. A job would repeat finished work.
-fn fallback<'a>(view: &View, service: &'a Service) -> Option<(&'a Arc<TaskSpec>, u64)> {
-    let version = service.release.map(|release| release.fallback_version).filter(|version| *version != 0)?;
-    let spec = service.proven_spec().filter(|spec| !spec.mode.is_job() || service.is_scheduled())?;
-    history::missing(view, spec).is_empty().then_some((&spec.task, version))
+/// Returns the last template that worked, if new tasks may get it.
+fn fallback<'a>(view: &View, service: &'a Service) -> Option<Template<'a>> {
+    let template = service.proven_template().filter(|template| template.version != 0)?;
+    history::missing(view, service.proven_spec()?).is_empty().then_some(template)
 }
 
-/// Returns the reason why tasks with this template and version may not start yet; none if they may.
-pub(crate) fn hold(view: &View, service: &Service, spec: &TaskSpec, version: u64) -> Option<String> {
+/// Returns the version of the run that a job continues while its next one is held.
+pub(crate) fn held_run(view: &View, service: &Service) -> Option<u64> {
+    let version = service.held_since().and_then(|_| fallback(view, service))?.version;
+    // A template that only had scheduled runs has none to continue.
+    view.tasks_of_service(&service.id)
+        .any(|task| task.spec_version == version && task.run.is_zero())
+        .then_some(version)
+}
+
+/// Returns the reason why tasks with this template may not start yet; none if they may.
+pub(crate) fn hold(view: &View, service: &Service, template: Template<'_>) -> Option<String> {
     let why = dependency::not_ready(view, service)?;
-    let is_proven = service.proven_spec().is_some_and(|proven| *proven.task == *spec);
-    (!is_proven && !has_started(view, service, spec, version)).then_some(why)
+    let is_proven = service.proven_template().is_some_and(|proven| proven.matches(template));
+    (!is_proven && !has_started(view, service, template)).then_some(why)
 }
 
 /// True if a task has run with the template. For a job, each version is another run.
-pub(super) fn has_started(view: &View, service: &Service, spec: &TaskSpec, version: u64) -> bool {
+pub(super) fn has_started(view: &View, service: &Service, template: Template<'_>) -> bool {
     view.tasks_of_service(&service.id).any(|task| {
         let has_run = !task.status.running_since.is_zero();
-        has_run && (task.spec_version == version || !spec.job && task.is_wanted() && *task.spec == *spec)
+        let continues = !template.spec.job && task.is_wanted() && task.template().matches(template);
+        has_run && (task.spec_version == template.version || continues)
     })
 }
 
@@ -146,8 +190,7 @@ pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<
 fn is_rolled_out(view: &View, service: &Service) -> bool {
     let is_current =
         |slot: Slot| slot.wanted().chain(slot.spent()).all(|task| !is_dirty(view, task, service));
-    has_started(view, service, &service.spec.task, service.spec_version)
-        && slot::of_service(view, &service.id).all(is_current)
+    has_started(view, service, service.template()) && slot::of_service(view, &service.id).all(is_current)
 }
 
 /// Derives the records of a service that an older manager has written from its status and its tasks.

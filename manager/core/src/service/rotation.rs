@@ -16,7 +16,7 @@ use swarm_types::task::{Task, TaskSpec};
 
 use super::change::replace_spec;
 use super::release;
-use crate::orchestrator::dirty::is_dirty;
+use crate::orchestrator::dirty::is_current;
 use crate::orchestrator::slot::{self, Slot};
 use crate::store::{Draft, Key, View};
 use crate::task::rules::has_succeeded;
@@ -122,7 +122,7 @@ pub(crate) fn keep_finished(draft: &mut Draft, id: &ServiceId, trigger: Trigger)
     }
     let (finished, open): (Vec<Slot>, Vec<Slot>) =
         slot::of_service(&base, id).partition(|slot| is_finished(&base, old, slot, trigger));
-    for task in finished.iter().flat_map(|slot| &slot.tasks).filter(|task| is_current(&base, old, task)) {
+    for task in finished.iter().flat_map(|slot| &slot.tasks).filter(|task| is_current(&base, task, old)) {
         draft.put_task(Task { spec_version: new.spec_version, ..Task::clone(task) });
     }
     // A task that finishes before the transaction is stored must not be missed.
@@ -151,15 +151,8 @@ fn is_rotation(old: &TaskSpec, new: &TaskSpec, trigger: Trigger) -> bool {
     same == *old
 }
 
-fn is_current(view: &View, service: &Service, task: &Task) -> bool {
-    match service.spec.mode.is_job() {
-        true => task.spec_version == service.spec_version,
-        false => !is_dirty(view, task, service),
-    }
-}
-
 fn is_finished(view: &View, service: &Service, slot: &Slot, trigger: Trigger) -> bool {
-    let Some(last) = slot.newest().filter(|task| is_current(view, service, task)) else { return false };
+    let Some(last) = slot.newest().filter(|task| is_current(view, task, service)) else { return false };
     // A server that has failed, perhaps for a wrong value, is started again.
     let runs_once = service.spec.mode.is_job()
         || last.spec.restart.condition == RestartCondition::None && !service.is_paused();

@@ -239,7 +239,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     if progress.done {
         let status = ended(&service, &progress, started, ctx.now);
         // Failures within the allowed ratio do not count. Without any task, nothing is known.
-        let has_run = release::has_started(plan, &service, &service.spec.task, service.spec_version)
+        let has_run = release::has_started(plan, &service, service.template())
             && !health::is_unfinished(plan, &service);
         let is_unproven =
             service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);

@@ -26,6 +26,7 @@ use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter;
+use crate::service::release::{self, Purpose};
 use crate::service::update::policy;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
@@ -192,7 +193,10 @@ fn answer(
             );
         }
         Decision::At(at, attempt) => {
-            let attempt = if is_dirty(plan, task, service) { Attempt::default() } else { attempt };
+            // The attempts of one release do not count against another.
+            let next = release::template(plan, service, key_of(task), Purpose::Replace(task));
+            let is_corrected = next.version != task.spec_version && is_dirty(plan, task, service);
+            let attempt = if is_corrected { Attempt::default() } else { attempt };
             let (at, attempt) = backoff::extend(plan, task, at, attempt);
             let start = if at <= ctx.now { Start::Now } else { Start::After(at) };
             replace(plan, ctx, service, task, start, Attempt { rejections, ..attempt }, Reason::TaskEnded);

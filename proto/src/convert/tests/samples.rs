@@ -314,6 +314,7 @@ pub(super) fn full_task() -> Task {
         Arc::new(swarm_types::meta::Annotations { name: "web".into(), ..Default::default() });
     task.spec = Arc::new(full_spec());
     task.spec_version = 2;
+    task.release_number = 1;
     task.desired_state = TaskState::Remove;
     task.attempt = Attempt { count: 3, window_start: Timestamp(9), failures: 2, rejections: 1 };
     task.assigned_at = Timestamp(8);
@@ -408,6 +409,8 @@ pub(super) fn full_service() -> Service {
             trial: swarm_types::service::release::Trial::Waived,
         }),
         last_deploy: 4,
+        release_number: 6,
+        previous_release_number: 5,
         previous_spec: Some(Box::new(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() })),
         spec,
         update_status: Some(UpdateStatus {

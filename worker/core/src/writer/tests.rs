@@ -111,6 +111,7 @@ fn a_replacement_does_not_start_beside_the_task_that_nothing_stops() {
     assert_ne!(waits(&[old.clone(), new.clone()]), "");
     // An update with the order start-first.
     Arc::make_mut(&mut Arc::make_mut(&mut new.task).spec).force_update = 1;
+    Arc::make_mut(&mut new.task).spec_version += 1;
     assert_eq!(waits(&[old, new]), "");
 }
 

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::job::schedule::JobSchedule;
 use swarm_types::node::Availability;
 use swarm_types::service::pre_deploy::{PreDeploy, RunState};
 use swarm_types::service::{Dependency, Mode, ServiceSpec};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
+use swarm_types::time::schedule::Schedule;
 
 use super::*;
 use crate::context::Context;
@@ -179,7 +181,14 @@ fn the_updates_of_an_older_manager_continue() {
         deploy(&mut world, &[db("bad"), web("v2", TWO)]);
         for old in world.view().services() {
             world.change(|draft| {
-                draft.put_service(Service { release: None, is_unproven: has_flag, ..Service::clone(old) });
+                let (release_number, previous_release_number) = (0, 0);
+                draft.put_service(Service {
+                    release: None,
+                    is_unproven: has_flag,
+                    release_number,
+                    previous_release_number,
+                    ..Service::clone(old)
+                });
             });
         }
         world.loops = Loops::restore(&world.view());
@@ -193,4 +202,103 @@ fn the_updates_of_an_older_manager_continue() {
         deploy(&mut world, &[web("v2", TWO)]);
         assert_eq!(serves(&world), "v2 v2");
     }
+}
+
+/// Ends the running tasks of `web`, and lets a minute pass.
+fn end(world: &mut Testbed, state: TaskState) {
+    for task in world.view().tasks_of_service(&stored(world, "web").id).filter(|task| runs(task)) {
+        world.set_task(task, state);
+    }
+    world.settle(MINUTE);
+}
+
+#[test]
+fn a_held_job_keeps_its_schedule() {
+    let hourly = |image| {
+        let schedule = Some(Box::new(JobSchedule::new(Schedule::parse("hourly").unwrap())));
+        ServiceSpec { schedule, ..web(image, Mode::ReplicatedJob { completions: 1, concurrent: 1 }) }
+    };
+    let mut world = Testbed::new(&["w1"]);
+    world.crashing.push("bad".into());
+    deploy(&mut world, &[db("db:1"), hourly("v1")]);
+    deploy(&mut world, &[db("bad"), hourly("v2")]);
+    for _ in 0..2 {
+        world.settle(60 * MINUTE);
+        assert_eq!(serves(&world), "v1");
+        end(&mut world, TaskState::Complete);
+    }
+    set_image(&mut world, "db", "db:2");
+    world.settle(60 * MINUTE);
+    assert_eq!(serves(&world), "v2");
+}
+
+#[test]
+fn a_held_job_finishes_its_run_and_repeats_nothing() {
+    let mode = Mode::ReplicatedJob { completions: 3, concurrent: 1 };
+    let mut world = world(mode);
+    end(&mut world, TaskState::Complete);
+    deploy(&mut world, &[db("bad"), web("v2", mode)]);
+    for state in [TaskState::Failed, TaskState::Complete, TaskState::Complete] {
+        assert_eq!(serves(&world), "v1");
+        end(&mut world, state);
+    }
+    assert_eq!(serves(&world), "");
+    set_image(&mut world, "db", "db:2");
+    assert_eq!(serves(&world), "v2");
+}
+
+#[test]
+fn a_held_global_job_continues_also_on_a_new_node() {
+    let mut world = world(Mode::GlobalJob);
+    deploy(&mut world, &[db("bad"), web("v2", Mode::GlobalJob)]);
+    world.node(testing::node("w3"));
+    world.settle(MINUTE);
+    assert_eq!(serves(&world), "v1 v1 v1");
+    end(&mut world, TaskState::Complete);
+    assert_eq!(serves(&world), "");
+    set_image(&mut world, "db", "db:2");
+    assert_eq!(serves(&world), "v2 v2 v2");
+}
+
+#[test]
+fn a_held_service_keeps_its_limit_of_restarts() {
+    let limited = |image| {
+        let mut spec = web(image, Mode::Replicated { replicas: 1 });
+        Arc::make_mut(&mut spec.task).restart.max_attempts = 2;
+        spec
+    };
+    let mut world = Testbed::new(&["w1"]);
+    world.crashing.push("bad".into());
+    deploy(&mut world, &[db("db:1"), limited("v1")]);
+    deploy(&mut world, &[db("bad"), limited("v2")]);
+    for expected in ["v1", "v1", ""] {
+        end(&mut world, TaskState::Failed);
+        assert_eq!(serves(&world), expected);
+    }
+}
+
+#[test]
+fn a_template_that_returns_gets_its_number_again() {
+    let mut world = world(TWO);
+    let numbers = |world: &Testbed| {
+        let web = stored(world, "web");
+        (web.release_number, web.previous_release_number)
+    };
+    set_image(&mut world, "web", "v2");
+    scale(&mut world, "web", 3);
+    assert_eq!(numbers(&world), (2, 2));
+    set_image(&mut world, "web", "bad");
+    assert_eq!(numbers(&world), (3, 2));
+    roll_back(&mut world, "web");
+    assert_eq!(numbers(&world), (2, 3));
+    // Only the task history still has this template.
+    set_image(&mut world, "web", "v1");
+    assert_eq!(numbers(&world), (1, 2));
+    let (view, web) = (world.view(), stored(&world, "web"));
+    assert_eq!(
+        Vec::from_iter(
+            view.tasks_of_service(&web.id).filter(|task| runs(task)).map(|task| task.release_number)
+        ),
+        [1; 3]
+    );
 }

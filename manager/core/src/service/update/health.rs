@@ -124,7 +124,7 @@ pub(super) fn recovers(service: &Service, task: &Task) -> bool {
     returns
         && task.is_wanted()
         && !waits_for_period(task)
-        && service.proven_spec().is_some_and(|proven| proven.task == task.spec)
+        && service.proven_template().is_some_and(|proven| proven.matches(task.template()))
 }
 
 /// True if the template of the service has wanted tasks, and none of them has a node.

@@ -168,7 +168,7 @@ fn again(task: &Task, failed: &Task, why: Unfit, start: Start) -> Step {
 /// True if a reliever has the release of the task, and not that of an update. Their constraints may differ, and so may
 /// the directories that their nodes create.
 pub(crate) fn continues(reliever: &Task, task: &Task) -> bool {
-    reliever.spec == task.spec
+    reliever.template().matches(task.template())
         || reliever.origin.cause != Cause::SpecChanged && reliever.spec.runs_as(&task.spec)
 }
 

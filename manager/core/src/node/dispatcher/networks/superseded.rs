@@ -44,7 +44,7 @@ fn ingress_ports(spec: &ServiceSpec) -> impl Iterator<Item = &Port> {
 fn templates<'a>(view: &'a View, service: &Service) -> Vec<&'a Arc<TaskSpec>> {
     let mut all = Vec::new();
     for task in view.tasks_of_service(&service.id) {
-        if task.is_wanted() && task.spec_version != service.spec_version && !all.contains(&&task.spec) {
+        if task.is_wanted() && !task.is_of(service) && !all.contains(&&task.spec) {
             all.push(&task.spec);
         }
     }
@@ -167,7 +167,7 @@ impl Superseded {
         let ports = ingress_ports(now)
             .chain(&self.removed)
             .filter_map(|port| Some((port.target, own_port(port)?.target)));
-        let is_old = task.spec != now.task;
+        let is_old = !task.is_of(&self.service);
         let domains = now.domains.iter().filter(|domain| is_old || !self.former.contains(domain)).filter_map(
             |domain| {
                 let own = own.domains.iter().find(|own| own.clashes(domain))?;
