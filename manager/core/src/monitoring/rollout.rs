@@ -11,15 +11,14 @@ mod slot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::node::NodeState;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
 use swarm_types::service::{Mode, Service, UpdateState, UpdateStatus};
 use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use super::slot::{has_ended, is_any_stopping};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::mode::belongs_on;
 use crate::service::update::{self, Progress};
@@ -113,7 +112,7 @@ fn failed_update(view: &View, service: &Service, status: &UpdateStatus) -> Optio
         true => task.spec_version + 1 == service.spec_version && is_dirty(view, task, service),
         false => task.spec_version == service.spec_version && task.meta.created_at >= status.started_at,
     };
-    let ended = view.tasks_of_service(&service.id).filter(|task| slot::has_ended(task));
+    let ended = view.tasks_of_service(&service.id).filter(|task| has_ended(task));
     let task = ended.filter(is_culprit).min_by_key(|task| task.status.applied_at);
     let message = match task.filter(|task| !task.status.err.is_empty()) {
         Some(task) => format!("{message}: {}", task.status.err),
@@ -202,12 +201,7 @@ fn failure(
             State::Done { .. } => {}
         }
     }
-    // A task that stops frees its ports and its reservation.
-    let stops = |task: &Arc<Task>| {
-        let is_reported = view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
-        !task.is_wanted() && task.status.state == TaskState::Running && is_reported
-    };
-    let may_start = is_any_starting || view.tasks_of_service(&service.id).any(stops);
+    let may_start = is_any_starting || is_any_stopping(view, service);
     waiting.filter(|_| !may_start).map(|failure| (failure, last_change.plus(PATIENCE)))
 }
 

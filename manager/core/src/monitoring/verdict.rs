@@ -18,9 +18,10 @@ use swarm_types::time::Timestamp;
 
 use super::alert::{job_run, wanted};
 use super::rollout::{self, Since};
+use super::slot::{has_failed, runs};
 use super::why::Query;
 use crate::service::pre_deploy;
-use slot::State;
+use slot::Judged;
 
 /// State of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,22 +75,22 @@ pub struct Verdict {
 /// Returns the health of a service.
 pub fn judge(query: &Query<'_>, service: &Service) -> Verdict {
     let view = query.view;
-    let slots = slot::states(query, service);
-    let running = view.tasks_of_service(&service.id).filter(|task| slot::runs(task)).count() as u64;
+    let slots = slot::judge(query, service);
+    let running = view.tasks_of_service(&service.id).filter(|task| runs(task)).count() as u64;
     let wanted = wanted(view, service);
-    let of_slots = slots.iter().filter_map(State::problem).min_by_key(|problem| problem.since).cloned();
-    let problem = match (of_change(query, service), of_slots) {
+    let of_slots =
+        slots.iter().filter_map(|slot| slot.problem.as_ref()).min_by_key(|problem| problem.since).cloned();
+    let problem = match (of_change(query, service), of_runs(query, service).or(of_slots)) {
         (Some(change), Some(slot)) if change.failed_task.is_empty() => {
             Some(Problem { failed_task: slot.failed_task, ..change })
         }
         (change, slot) => change.or(slot),
     };
-    let problem = problem.or_else(|| of_runs(query, service)).or_else(|| of_ports(query, service));
+    let problem = problem.or_else(|| of_ports(query, service));
     let problem = problem.or_else(|| of_empty_slots(query, service, slots.len()));
-    let is_needed =
-        wanted > 0 || service.spec.mode.is_job() || slots.iter().any(|one| one.problem().is_some());
+    let is_needed = wanted > 0 || service.spec.mode.is_job() || slots.iter().any(|one| one.problem.is_some());
     let health = match problem {
-        Some(_) if is_needed && !slots.iter().any(State::serves) => Health::Failed,
+        Some(_) if is_needed && !slots.iter().any(|slot| slot.is_served) => Health::Failed,
         Some(_) => Health::Degraded,
         None if is_changing(service, &slots) || running < wanted && !service.spec.mode.is_job() => {
             Health::Changing
@@ -99,11 +100,11 @@ pub fn judge(query: &Query<'_>, service: &Service) -> Verdict {
     Verdict { health, running, wanted, problem }
 }
 
-fn is_changing(service: &Service, slots: &[State]) -> bool {
+fn is_changing(service: &Service, slots: &[Judged]) -> bool {
     let state = service.update_status.as_ref().map(|status| status.state);
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
         || service.has_open_release()
-        || slots.contains(&State::Starts)
+        || slots.iter().any(|slot| slot.is_starting)
 }
 
 /// Returns the failure of the last change while it needs a user. After an automatic rollback, it does not.
@@ -145,7 +146,7 @@ fn of_runs(query: &Query<'_>, service: &Service) -> Option<Problem> {
     let cause = cause?;
     let last_run = service.runs.as_ref().and_then(|runs| runs.all.last()).map(|run| run.due);
     let tasks = query.view.tasks_of_service(&service.id);
-    let failed = tasks.filter(|task| Some(task.run) == last_run && slot::has_failed(task));
+    let failed = tasks.filter(|task| Some(task.run) == last_run && has_failed(task));
     let failed = failed.max_by_key(|task| task.status.applied_at);
     let (since, failed_task) = failed.map(|task| (task.status.applied_at, task.id)).unwrap_or_default();
     Some(Problem { cause, since, failed_task })

@@ -50,7 +50,7 @@ pub(in crate::monitoring) fn awaited(view: &View, task: &Task) -> Option<Arc<Vol
 }
 
 /// True if a task waits for its data. A user has requested that, or it has an alert of its own.
-pub(super) fn waits(view: &View, task: &Task) -> bool {
+pub(in crate::monitoring) fn waits(view: &View, task: &Task) -> bool {
     awaited(view, task).is_some() || awaited_directory(view, task).is_some()
 }
 

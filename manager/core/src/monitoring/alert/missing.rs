@@ -5,30 +5,29 @@
 //! Never:   counts a task that has done its work, or that a user has stopped, as missing.
 //! Start:   [`condition`], [`wanted`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::node::{Node, NodeState};
+use swarm_types::node::NodeState;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::Task;
-use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use super::Measured;
 use super::rule::Condition;
 use super::service::{is_failure, is_recent};
-use super::{Measured, data};
+use crate::monitoring::slot::{self, Obstacle, Standing, classify};
 use crate::node::absence::{has_left, is_lost};
 use crate::orchestrator::mode::belongs_on;
-use crate::orchestrator::slot::{Slot, key_of, on_node};
-use crate::store::{SlotKey, View};
+use crate::orchestrator::slot::{Slot, of_service, on_node};
+use crate::store::View;
 
 /// Time for which tasks are missing before that is an alert, and the same during an update without any running task.
 const PATIENCE: Duration = Duration::from_secs(120);
 const UPDATE_PATIENCE: Duration = Duration::from_secs(600);
 
-/// State of a slot.
+/// How a slot counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Runs,
@@ -43,23 +42,8 @@ enum State {
     Missing,
 }
 
-/// Returns the slots of a service, each with its tasks.
-fn slots(view: &View, service: &Service) -> BTreeMap<SlotKey, Slot> {
-    let mut slots = BTreeMap::<SlotKey, Vec<Arc<Task>>>::new();
-    for task in view.tasks_of_service(&service.id) {
-        slots.entry(key_of(task)).or_default().push(task.clone());
-    }
-    slots.into_iter().map(|(key, tasks)| (key, Slot::of(tasks))).collect()
-}
-
-fn is_finished(slot: &Slot) -> bool {
-    let last = slot.tasks.iter().rfind(|task| !task.is_live());
-    let is_between_runs = slot.wanted().any(|task| crate::task::rules::waits_for_period(task))
-        && !last.is_some_and(|task| is_failure(task));
-    is_between_runs
-        || slot
-            .spent()
-            .is_some_and(|task| matches!(task.status.state, TaskState::Complete | TaskState::Shutdown))
+fn is_finished(standing: Standing<'_>) -> bool {
+    matches!(standing.state, slot::State::Done | slot::State::Stopped)
 }
 
 /// Returns the number of tasks of a service that should run now, without those that have done their work.
@@ -67,8 +51,8 @@ pub fn wanted(view: &View, service: &Service) -> u64 {
     match service.spec.mode {
         Mode::Replicated { replicas } => {
             let finished =
-                slots(view, service).values().filter(|slot| is_finished(slot)).fold(0, |n, _| n + 1);
-            replicas.saturating_sub(finished)
+                of_service(view, &service.id).filter(|slot| classify(view, slot).is_some_and(is_finished));
+            replicas.saturating_sub(finished.count() as u64)
         }
         Mode::Global | Mode::ReplicatedJob { .. } | Mode::GlobalJob => {
             // The successor of a task that still runs is no additional one.
@@ -83,12 +67,12 @@ pub fn wanted(view: &View, service: &Service) -> u64 {
 }
 
 fn state(view: &View, slot: &Slot, measured: &Measured) -> State {
-    let runs = |task: &Arc<Task>| task.status.state == TaskState::Running && !is_lost(task);
+    let Some(standing) = classify(view, slot) else { return State::Missing };
     match () {
-        () if slot.wanted().any(runs) => State::Runs,
+        () if standing.is_served => State::Runs,
         () if slot.wanted().any(|task| measured.starting.contains_key(&task.id)) => State::Starts,
-        () if is_finished(slot) => State::Finished,
-        () if slot.wanted().any(|task| data::waits(view, task)) => State::Waits,
+        () if is_finished(standing) => State::Finished,
+        () if standing.state == slot::State::Waits(Obstacle::Data) => State::Waits,
         () if has_left_node(view, slot) => State::Left,
         () => State::Missing,
     }
@@ -109,11 +93,11 @@ fn has_left_node(view: &View, slot: &Slot) -> bool {
 
 /// Returns the states of the slots that are filled or should be, and the number of tasks that should run.
 fn states(view: &View, service: &Service, measured: &Measured) -> (Vec<State>, u64) {
-    let slots = slots(view, service);
-    let state = |slot: &Slot| state(view, slot, measured);
+    let state = |slot: Slot| state(view, &slot, measured);
     match service.spec.mode {
         Mode::Replicated { replicas } => {
-            let mut states: Vec<State> = slots.values().filter(|slot| slot.is_active()).map(state).collect();
+            let mut states: Vec<State> =
+                of_service(view, &service.id).filter(Slot::is_active).map(state).collect();
             // Surplus slots are about to be removed.
             states.sort_by_key(|state| *state == State::Missing);
             states.truncate(usize::try_from(replicas).unwrap_or(usize::MAX));
@@ -121,8 +105,8 @@ fn states(view: &View, service: &Service, measured: &Measured) -> (Vec<State>, u
         }
         Mode::Global => {
             let nodes = view.nodes().filter(|node| belongs_on(service, node));
-            let slot = |node: &Arc<Node>| slots.get(&on_node(node.id)).map_or(State::Missing, state);
-            let states: Vec<State> = nodes.map(slot).collect();
+            let states: Vec<State> =
+                nodes.map(|node| state(Slot::read(view, &service.id, on_node(node.id)))).collect();
             let total = u64::try_from(states.len()).unwrap_or(u64::MAX);
             (states, total)
         }
@@ -183,17 +167,15 @@ fn reason(view: &View, service: &Service) -> String {
 
 /// Returns the condition about tasks of a job that get no node, or that failed and are not started again.
 fn of_job(view: &View, service: &Arc<Service>) -> Option<Condition> {
-    let is_stuck = |task: &&Arc<Task>| {
-        let has_no_node = task.status.state < TaskState::Assigned && !task.status.err.is_empty();
-        task.is_wanted() && has_no_node && task.status.reason != TaskReason::WaitsForService
+    let lacks = |slot: Slot| {
+        let Standing { task, state, .. } = classify(view, &slot)?;
+        let is_stuck =
+            matches!(state, slot::State::Waits(Obstacle::Data | Obstacle::Node) | slot::State::Failed);
+        (is_stuck && task.spec_version == service.spec_version).then(|| Arc::clone(task))
     };
-    let slots = slots(view, service);
-    let current = slots.values().filter_map(|slot| slot.newest());
-    let current = current.filter(|task| task.spec_version == service.spec_version);
-    let has_failed = |task: &&Arc<Task>| !task.is_wanted() && is_failure(task);
-    let lacking: Vec<&Arc<Task>> = current.filter(|task| is_stuck(task) || has_failed(task)).collect();
+    let lacking: Vec<Arc<Task>> = of_service(view, &service.id).filter_map(lacks).collect();
     let first = lacking.first()?;
-    let what = if first.is_wanted() { "cannot be scheduled" } else { "failed and will not be restarted" };
+    let what = if first.is_live() { "cannot be scheduled" } else { "failed and will not be restarted" };
     Some(Condition {
         name: service.spec.annotations.name.clone(),
         text: format!("{} tasks of this job {what}: {}", lacking.len(), first.status.err),

@@ -13,11 +13,11 @@ use swarm_types::alert::AlertKind;
 use swarm_types::node::NodeState;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::rule::Add;
 use super::{Measured, Watcher};
+use crate::monitoring::slot::has_failed;
 use crate::store::View;
 
 /// Time in which ended tasks count, and number of them that is too many.
@@ -35,7 +35,7 @@ pub(super) fn is_recent(task: &Task, now: Timestamp) -> bool {
 
 /// True if the task failed, or could not start, in a slot that still exists.
 pub(super) fn is_failure(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Failed | TaskState::Rejected) && !task.is_only_history()
+    has_failed(task) && !task.is_only_history()
 }
 
 /// Returns how the update of a service has failed; none if it has not, or if a user has rolled it back.

@@ -9,24 +9,21 @@ use std::sync::Arc;
 
 use swarm_types::service::Service;
 use swarm_types::service::rollout::{Cause, RolloutFailure};
-use swarm_types::task::Task;
-use swarm_types::task::origin;
-use swarm_types::task::policy::RestartCondition;
-use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
+use swarm_types::task::{Task, origin};
 use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
+use crate::monitoring::slot::{self, Obstacle, Standing, classify, has_ended, serves};
 use crate::node::absence::{is_away, is_lost};
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::{Slot, key_of};
+use crate::orchestrator::dirty::is_current;
+use crate::orchestrator::slot::{Slot, of_service};
 use crate::store::View;
-use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
 
 /// Number of tasks that may end in a slot before the change has failed. The cluster continues to replace them.
 const MOST_ATTEMPTS: u64 = 3;
 
-/// State of one slot.
+/// What the state of a slot means for the change.
 pub(super) enum State {
     /// Its task runs since this time; zero: it has done its work.
     Done { since: Timestamp },
@@ -49,136 +46,102 @@ impl State {
     }
 }
 
-/// True if the task ended without a request to stop.
-pub(super) fn has_ended(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected)
-}
-
 /// Returns the states of all slots that have a task, or will get none any more.
 pub(super) fn states(view: &View, service: &Service, since: Since, is_updating: bool) -> Vec<State> {
-    let is_current = |task: &Task| match service.spec.mode.is_job() {
-        true => task.spec_version == service.spec_version,
-        false => !is_dirty(view, task, service),
-    };
-    let kept = view.tasks_of_service(&service.id).filter(|task| task.desired_state < TaskState::Remove);
-    let tasks: Vec<&Task> = kept.map(Arc::as_ref).collect();
-    // The update is about to replace such a task. The earlier ones, which it has stopped, are no result of a rollback.
-    let ends_outdated = |tasks: &[&Task]| {
-        tasks[0].slot != 0
-            && !service.spec.mode.is_job()
-            && !tasks.iter().any(|task| task.is_wanted())
-            && Slot::read(view, &service.id, key_of(tasks[0])).spent().is_some_and(|last| !is_current(last))
-    };
-    let state = |tasks: &[&Task]| {
-        if ends_outdated(tasks) {
+    let one = |slot: Slot| {
+        let is_current = |task: &Arc<Task>| is_current(view, task, service);
+        // The update is about to replace such a task. The earlier ones, which it has stopped, are no result of a rollback.
+        let last = slot.spent().filter(|_| slot.wanted().next().is_none() && !service.spec.mode.is_job());
+        if last.is_some_and(|last| last.slot != 0 && !is_current(last)) {
             return Some(State::Outdated);
         }
-        let (current, old): (Vec<&Task>, Vec<&Task>) =
-            tasks.iter().copied().partition(|task| is_current(task));
-        let old = old.into_iter().find(|task| is_active(task));
-        match old.filter(|old| old.slot == 0 && !is_updating && !current.iter().any(|task| is_active(task))) {
-            Some(old)
-                if view.node(&old.node).is_some_and(|node| !node.takes(&service.spec.task.container)) =>
-            {
-                Some(State::Waits {
-                    failure: failure(Cause::NoNode, old, 0, " keeps its old task: its node is paused"),
-                    since: Timestamp::ZERO,
-                    is_beside: false,
-                })
-            }
-            // The update does not pause for the successor of a task whose node is down.
-            Some(_) | None => match state(&current, old.is_some(), since) {
-                Some(State::Waits { failure, since, .. }) if old.is_some_and(|old| is_away(view, old)) => {
-                    Some(State::Waits { failure, since, is_beside: false })
-                }
-                other => other,
-            },
+        let kept = slot.tasks.into_iter().filter(|task| task.desired_state < TaskState::Remove);
+        let (tasks, old): (Vec<_>, Vec<_>) = kept.partition(is_current);
+        let (current, old) = (Slot { tasks }, old.into_iter().find(|task| is_active(task)));
+        let is_kept = |old: &&Arc<Task>| {
+            let is_paused =
+                view.node(&old.node).is_some_and(|node| !node.takes(&service.spec.task.container));
+            old.slot == 0 && is_paused && !is_updating && !current.tasks.iter().any(|task| is_active(task))
+        };
+        if let Some(old) = old.as_ref().filter(is_kept) {
+            let failure = failure(Cause::NoNode, old, 0, " keeps its old task: its node is paused");
+            return Some(State::Waits { failure, since: Timestamp::ZERO, is_beside: false });
         }
+        state(view, &current, old.as_deref(), since)
     };
-    tasks.chunk_by(|a, b| key_of(a) == key_of(b)).filter_map(state).collect()
+    of_service(view, &service.id).filter_map(one).collect()
 }
 
 fn is_active(task: &Task) -> bool {
     task.is_wanted() && task.is_live()
 }
 
-/// `current`: tasks with the service's template. `has_old`: one with another template is still wanted.
-fn state(current: &[&Task], has_old: bool, since: Since) -> Option<State> {
-    let age = |task: &&Task| (task.meta.created_at, task.attempt.count, task.id);
-    let active = || current.iter().copied().filter(|task| is_active(task));
-    // The node of an unhealthy task is stopping it.
-    let is_well = |task: &Task| task.status.unhealthy_since.is_zero() || is_lost(task);
-    let runs = |task: &Task| task.status.state == TaskState::Running && !task.spec.job && is_well(task);
-    if !has_old && active().next().is_some() && active().all(runs) {
-        return active().map(|task| task.status.running_since).max().map(|since| State::Done { since });
-    }
-    let newest = active().max_by_key(age).or_else(|| current.iter().copied().max_by_key(age));
-    let Some(newest) = newest else { return has_old.then_some(State::Outdated) };
-    if has_succeeded(newest) {
-        return Some(if has_old {
-            State::Starting { has_failed: false }
-        } else {
-            State::Done { since: Timestamp::ZERO }
-        });
-    }
-    if !has_old && waits_for_period(newest) {
-        return Some(between_runs(current));
-    }
-    if has_ended(newest) && decide(newest) == Decision::Never {
-        let what = format!(" failed and will not be retried: {}", newest.status.err);
-        return Some(State::Failed(failure(Cause::NotRestarted, newest, 1, &what)));
-    }
-    if !newest.is_wanted() && !has_old {
-        // In a numbered slot the condition `none` also forbids a second start after a stop, as by a drain.
-        if (newest.slot != 0 || newest.spec.job) && newest.spec.restart.condition == RestartCondition::None {
-            let what = " was stopped and will not be restarted";
-            return Some(State::Failed(failure(Cause::NotRestarted, newest, 1, what)));
+/// `current`: the tasks with the service's template. `old`: one with another template that is still wanted.
+fn state(view: &View, current: &Slot, old: Option<&Task>, since: Since) -> Option<State> {
+    let Some(standing) = classify(view, current) else { return old.map(|_| State::Outdated) };
+    let task = standing.task;
+    let failed = |cause, task: &Task, what: &str| Some(State::Failed(failure(cause, task, 1, what)));
+    let active = || current.tasks.iter().filter(|task| is_active(task));
+    // The loss of a node is no result of the change.
+    let is_up = |task: &Arc<Task>| !task.spec.job && (serves(task) || is_lost(task));
+    match standing.state {
+        slot::State::Failed => failed(
+            Cause::NotRestarted,
+            task,
+            &format!(" failed and will not be retried: {}", task.status.err),
+        ),
+        slot::State::Done if old.is_some() => Some(State::Starting { has_failed: false }),
+        _ if old.is_some() => Some(unfinished(view, current, standing, old, since)),
+        slot::State::Done => Some(State::Done { since: Timestamp::ZERO }),
+        slot::State::Delayed(last) => {
+            let what = format!(" failed and will be retried after its restart delay: {}", last.status.err);
+            failed(Cause::TasksFail, last, &what)
         }
         // A global service is complete without this node, a global job is not.
-        return (newest.slot == 0 && newest.spec.job).then(|| State::Waits {
-            failure: failure(
-                Cause::NoNode,
-                newest,
-                0,
-                " was stopped before it completed, and waits for its node",
-            ),
-            since: newest.status.applied_at,
-            is_beside: false,
-        });
+        slot::State::Vacant => (task.slot == 0 && task.spec.job).then(|| {
+            let failure =
+                failure(Cause::NoNode, task, 0, " was stopped before it completed, and waits for its node");
+            State::Waits { failure, since: task.status.applied_at, is_beside: false }
+        }),
+        slot::State::Stopped | slot::State::Lost if !task.is_wanted() => {
+            failed(Cause::NotRestarted, task, " was stopped and will not be restarted")
+        }
+        slot::State::Runs | slot::State::Lost if active().all(is_up) => {
+            active().map(|task| task.status.running_since).max().map(|since| State::Done { since })
+        }
+        _ => Some(unfinished(view, current, standing, old, since)),
     }
-    let ended: Vec<&Task> =
-        current.iter().copied().filter(|task| has_ended(task) && task.meta.version > since.version).collect();
-    let status = &newest.status;
-    // A task that waits for another service starts later without any action.
-    let waits = status.state <= TaskState::Pending
-        && !status.err.is_empty()
-        && status.reason != TaskReason::WaitsForService;
-    // A task history limit of 0 or 1 leaves no completed task, but the replacement still counts them.
-    let without_history = || {
-        let is_restart = newest.origin.cause == origin::Cause::TaskEnded && newest.meta.created_at > since.at;
-        (is_restart && newest.attempt.count >= MOST_ATTEMPTS && current.iter().all(|task| task.is_live()))
-            .then(|| failure(Cause::TasksEnd, newest, newest.attempt.count, " exits with 0 and is restarted"))
-    };
-    Some(match repeated_failure(&ended).or_else(without_history).filter(|_| !runs(newest)) {
-        Some(failure) => State::Failed(failure),
-        None if waits && is_active(newest) => State::Waits {
-            failure: failure(Cause::NoNode, newest, 0, &format!(": {}", status.err)),
-            since: status.applied_at.max(newest.meta.created_at),
-            is_beside: has_old,
-        },
-        None => State::Starting { has_failed: !ended.is_empty() },
-    })
 }
 
-/// Returns the state of a slot whose next task starts much later: the last one decides.
-fn between_runs(current: &[&Task]) -> State {
-    let last = current.iter().filter(|task| has_ended(task)).max_by_key(|task| task.status.applied_at);
-    match last.filter(|task| task.status.state != TaskState::Complete) {
-        Some(task) => {
-            let what = format!(" failed and will be retried after its restart delay: {}", task.status.err);
-            State::Failed(failure(Cause::TasksFail, task, 1, &what))
-        }
-        None => State::Done { since: Timestamp::ZERO },
+/// Returns the state of a slot whose new task does not run alone yet.
+fn unfinished(
+    view: &View,
+    current: &Slot,
+    standing: Standing<'_>,
+    old: Option<&Task>,
+    since: Since,
+) -> State {
+    let task = standing.task;
+    let tasks = || current.tasks.iter().map(Arc::as_ref);
+    let ended: Vec<&Task> =
+        tasks().filter(|task| has_ended(task) && task.meta.version > since.version).collect();
+    // A task history limit of 0 or 1 leaves no completed task, but the replacement still counts them.
+    let without_history = || {
+        let is_restart = task.origin.cause == origin::Cause::TaskEnded && task.meta.created_at > since.at;
+        (is_restart && task.attempt.count >= MOST_ATTEMPTS && tasks().all(Task::is_live))
+            .then(|| failure(Cause::TasksEnd, task, task.attempt.count, " exits with 0 and is restarted"))
+    };
+    let runs = matches!(standing.state, slot::State::Runs | slot::State::Lost) && !task.spec.job;
+    match (repeated_failure(&ended).or_else(without_history).filter(|_| !runs), standing.state) {
+        (Some(failure), _) => State::Failed(failure),
+        // A task that waits for another service starts later without any action.
+        (None, slot::State::Waits(Obstacle::Data | Obstacle::Node)) => State::Waits {
+            failure: failure(Cause::NoNode, task, 0, &format!(": {}", task.status.err)),
+            since: task.status.applied_at.max(task.meta.created_at),
+            // The update does not pause for the successor of a task whose node is down.
+            is_beside: old.is_some_and(|old| !is_away(view, old)),
+        },
+        (None, _) => State::Starting { has_failed: !ended.is_empty() },
     }
 }
 

@@ -3,6 +3,7 @@ use swarm_types::node::Availability;
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 
 use super::*;

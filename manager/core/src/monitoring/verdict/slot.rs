@@ -1,9 +1,9 @@
-//! Slot: whether the task of a slot runs, is on its way, or is a problem.
+//! Slot: whether the state of a slot is a problem, by its duration and by the failures before it.
 //!
 //! Reads:   the tasks of a service, their nodes and volumes.
 //! Writes:  nothing.
 //! Never:   blames a task for the failures of another template.
-//! Start:   [`states`], [`is_failing`].
+//! Start:   [`judge`], [`is_failing`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
-use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::Problem;
 use crate::monitoring::alert::data;
+use crate::monitoring::slot::{
+    Obstacle, Standing, State, classify, has_failed, is_any_stopping, runs, serves,
+};
 use crate::monitoring::why::{Query, task_name};
-use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::mode::belongs_on;
 use crate::orchestrator::slot::{self, Slot};
 use crate::store::View;
-use crate::task::rules::waits_for_period;
 
 /// Time for which a task may have no node. It is the same as for a rollout.
 const PLACED_WITHIN: Duration = Duration::from_secs(10);
@@ -36,87 +36,55 @@ const RECENT: Duration = Duration::from_secs(600);
 /// A server that exits with 0 sooner than this has failed to start.
 const SHORTEST_WORK: Duration = Duration::from_secs(10);
 
-/// State of a slot that is filled.
+/// A slot that is filled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum State {
-    Runs,
-    /// Its task has done its work, or waits for its next period.
-    Done,
-    /// Its task is on its way.
-    Starts,
-    /// `serves`: another task runs in the slot, as during a `start-first` update.
-    Troubled {
-        problem: Problem,
-        serves: bool,
-    },
+pub(super) struct Judged {
+    /// True if a task runs that the problem is not about.
+    pub(super) is_served: bool,
+    /// True if no task serves yet, and one is on its way.
+    pub(super) is_starting: bool,
+    pub(super) problem: Option<Problem>,
 }
 
-impl State {
-    pub(super) fn problem(&self) -> Option<&Problem> {
-        if let State::Troubled { problem, .. } = self { Some(problem) } else { None }
-    }
-
-    pub(super) fn serves(&self) -> bool {
-        matches!(self, State::Runs | State::Troubled { serves: true, .. })
-    }
-}
-
-/// True if the task runs, as far as the managers can know.
-pub(in crate::monitoring) fn runs(task: &Task) -> bool {
-    task.is_wanted() && task.status.state == TaskState::Running && !is_lost(task)
-}
-
-/// True if the task failed or could not start.
-pub(in crate::monitoring) fn has_failed(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
-}
-
-/// Returns the states of the slots of a service. A job with a schedule has none: its runs are judged instead.
-pub(super) fn states(query: &Query<'_>, service: &Service) -> Vec<State> {
-    let view = query.view;
-    // A task that stops frees its ports and its reservation.
-    let stops = |task: &Arc<Task>| {
-        let is_reported = view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
-        !task.is_wanted() && task.status.state == TaskState::Running && is_reported
+/// Judges the slots of a service.
+pub(super) fn judge(query: &Query<'_>, service: &Service) -> Vec<Judged> {
+    let (view, may_get_room) = (query.view, is_any_stopping(query.view, service));
+    let one = |slot: Slot| {
+        let standing = classify(view, &slot).filter(|standing| is_needed(view, service, standing))?;
+        let Standing { task, state, is_served } = standing;
+        let waiting = || of_waiting(query, standing, may_get_room).filter(|_| !is_served);
+        let failing = || of_failures(view, &slot, task, query.now);
+        let problem = match state {
+            State::Failed => Some(of_last_failure(view, task)),
+            _ if service.is_scheduled() || !task.is_wanted() => waiting(),
+            State::Waits(_) => waiting().or_else(failing),
+            _ => failing().or_else(waiting),
+        };
+        let is_starting = !is_served && matches!(state, State::Starts | State::Waits(_) | State::Lost);
+        let is_served = is_served
+            && (problem.is_none() || slot.wanted().any(|other| other.id != task.id && serves(other)));
+        Some(Judged { is_served, is_starting: is_starting && !service.is_scheduled(), problem })
     };
-    let is_any_stopping = view.tasks_of_service(&service.id).any(stops);
-    let slots = slot::of_service(view, &service.id).filter(|_| !service.is_scheduled());
-    slots.filter_map(|slot| state(query, service, &slot, is_any_stopping)).collect()
+    slot::of_service(view, &service.id).filter_map(one).collect()
 }
 
-fn state(query: &Query<'_>, service: &Service, slot: &Slot, is_any_stopping: bool) -> Option<State> {
-    let view = query.view;
-    let Some(task) = slot.wanted().last() else { return of_ended(view, service, slot.spent()?) };
-    if task.slot == 0 && is_lost(task) {
-        return None;
+/// True if the slot counts for the service as it is now.
+fn is_needed(view: &View, service: &Service, Standing { task, state, .. }: &Standing<'_>) -> bool {
+    // Once a scheduled run has begun, its result is judged instead.
+    if service.is_scheduled() {
+        return matches!(state, State::Waits(_));
     }
-    let serves = slot.wanted().any(|other| other.id != task.id && runs(other));
-    let waiting = || of_waiting(query, task, is_any_stopping).filter(|_| !serves);
-    let problem = match task.status.state < TaskState::Assigned {
-        true => waiting().or_else(|| of_failures(view, slot, task, query.now)),
-        false => of_failures(view, slot, task, query.now).or_else(waiting),
-    };
-    Some(match problem {
-        Some(problem) => State::Troubled { problem, serves },
-        None if serves || runs(task) => State::Runs,
-        None if waits_for_period(task) || task.status.state == TaskState::Complete => State::Done,
-        None => State::Starts,
-    })
+    if task.is_wanted() {
+        return task.slot != 0 || *state != State::Lost;
+    }
+    let is_of_earlier_run = service.spec.mode.is_job() && task.spec_version != service.spec_version;
+    let is_elsewhere = task.slot == 0 && view.node(&task.node).is_none_or(|node| !belongs_on(service, node));
+    *state != State::Vacant && !is_of_earlier_run && !is_elsewhere
 }
 
-/// Returns the state of a slot whose last task is not restarted; none if the service does not need the slot any more.
-fn of_ended(view: &View, service: &Service, last: &Task) -> Option<State> {
-    let is_of_earlier_run = service.spec.mode.is_job() && last.spec_version != service.spec_version;
-    let is_elsewhere = last.slot == 0 && view.node(&last.node).is_none_or(|node| !belongs_on(service, node));
-    if is_of_earlier_run || is_elsewhere {
-        return None;
-    }
-    if !has_failed(last) {
-        return Some(State::Done);
-    }
+fn of_last_failure(view: &View, last: &Task) -> Problem {
     let cause = format!("{} failed and will not be restarted: {}", task_name(view, last), last.status.err);
-    let problem = Problem { cause, since: last.status.applied_at, failed_task: last.id };
-    Some(State::Troubled { problem, serves: false })
+    Problem { cause, since: last.status.applied_at, failed_task: last.id }
 }
 
 fn lifetime(task: &Task) -> Duration {
@@ -143,7 +111,7 @@ fn failures<'a>(slot: &'a Slot, task: &'a Task, now: Timestamp) -> Vec<&'a Arc<T
     let was_tried =
         |old: &&Arc<Task>| !old.status.running_since.is_zero() || old.status.state != TaskState::Shutdown;
     let all: Vec<_> = earlier
-        .take_while(|old| old.spec == task.spec)
+        .take_while(|old| old.template().matches(task.template()))
         .filter(was_tried)
         .take_while(|old| has_ended_early(old))
         .collect();
@@ -183,38 +151,36 @@ fn of_failures(view: &View, slot: &Slot, task: &Task, now: Timestamp) -> Option<
 }
 
 /// Returns why a task does not run, if it should by now.
-fn of_waiting(query: &Query<'_>, task: &Task, is_any_stopping: bool) -> Option<Problem> {
-    let view = query.view;
-    let problem = |since, reason: String| {
-        Some(Problem { cause: format!("{}{reason}", task_name(view, task)), since, ..Problem::default() })
+fn of_waiting(query: &Query<'_>, standing: Standing<'_>, may_get_room: bool) -> Option<Problem> {
+    let (view, task) = (query.view, standing.task);
+    let problem = |since, limit, reason: String| {
+        let cause = format!("{}{reason}", task_name(view, task));
+        (query.now.since(since) >= limit).then(|| Problem { cause, since, ..Problem::default() })
     };
-    if is_away(view, task) {
-        return problem(task.status.applied_at, format!(": its node {} is down", view.node_name(&task.node)));
-    }
-    if task.status.state >= TaskState::Running || is_any_stopping || waits_for_period(task) {
-        return None;
-    }
-    let status = (query.reported)(task).map_or_else(|| task.status.clone(), |newer| newer.status);
-    let has_no_node = status.state < TaskState::Assigned && !status.err.is_empty();
-    let has_lost_node =
-        matches!(task.origin.cause, Cause::NodeDown | Cause::NodeShutDown | Cause::NodeRemoved);
-    let ends_by_itself = || {
-        status.reason == TaskReason::WaitsForService
-            || data::awaited(view, task).is_some_and(|volume| volume.moving.is_some())
-    };
-    let (since, limit) = match () {
-        () if has_no_node && ends_by_itself() => (task.meta.created_at, STARTS_WITHIN),
-        () if has_no_node && has_lost_node => (task.meta.created_at, Duration::ZERO),
-        () if has_no_node => (task.meta.created_at, PLACED_WITHIN),
-        () if status.state == TaskState::Starting => {
-            (task.meta.updated_at.max(task.start_after), HEALTHY_WITHIN)
+    match standing.state {
+        State::Lost if view.node(&task.node).is_none_or(|node| node.status.state == NodeState::Down) => {
+            let reason = format!(": its node {} is down", view.node_name(&task.node));
+            problem(task.status.applied_at, Duration::ZERO, reason)
         }
-        () => (task.meta.updated_at.max(task.start_after), STARTS_WITHIN),
-    };
-    let reason = match (has_no_node, status.err.as_str()) {
-        (true, error) => format!(": {error}"),
-        (false, "") => format!(" is still {}", status.state),
-        (false, error) => format!(" is still {}: {error}", status.state),
-    };
-    problem(since, reason).filter(|_| query.now.since(since) >= limit)
+        State::Waits(obstacle) if !may_get_room => {
+            let is_moved = data::awaited(view, task).is_some_and(|volume| volume.moving.is_some());
+            let limit = match task.origin.cause {
+                _ if obstacle == Obstacle::Service || is_moved => STARTS_WITHIN,
+                Cause::NodeDown | Cause::NodeShutDown | Cause::NodeRemoved => Duration::ZERO,
+                _ => PLACED_WITHIN,
+            };
+            problem(task.meta.created_at, limit, format!(": {}", task.status.err))
+        }
+        State::Starts if !may_get_room && task.status.state < TaskState::Running => {
+            let status = (query.reported)(task).map_or_else(|| task.status.clone(), |newer| newer.status);
+            let limit = if status.state == TaskState::Starting { HEALTHY_WITHIN } else { STARTS_WITHIN };
+            let error = if status.err.is_empty() { String::new() } else { format!(": {}", status.err) };
+            problem(
+                task.meta.updated_at.max(task.start_after),
+                limit,
+                format!(" is still {}{error}", status.state),
+            )
+        }
+        _ => None,
+    }
 }

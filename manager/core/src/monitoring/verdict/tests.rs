@@ -5,6 +5,7 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::{RestartCondition, RestartPolicy, UpdateOrder};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing::{self, SpecBuilder};
+use swarm_types::time::schedule::Schedule;
 
 use super::*;
 use crate::control;
@@ -48,7 +49,7 @@ fn assert_is(world: &Testbed, beginning: &str) {
 
 /// Ends the running tasks.
 fn end(world: &mut Testbed, state: TaskState) {
-    for task in world.view().tasks().filter(|task| slot::runs(task)) {
+    for task in world.view().tasks().filter(|task| runs(task)) {
         let mut task = Task::clone(task);
         (task.status.state, task.status.applied_at, task.status.err) = (state, world.now, "boom".into());
         world.change(|draft| assert!(draft.put_task(task)));
@@ -57,7 +58,7 @@ fn end(world: &mut Testbed, state: TaskState) {
 }
 
 fn until_running(world: &mut Testbed) {
-    while !world.view().tasks().any(|task| slot::runs(task)) {
+    while !world.view().tasks().any(|task| runs(task)) {
         pass(world, 1);
     }
 }
@@ -170,4 +171,33 @@ fn a_stopped_service_and_a_global_one_without_a_lost_node_are_healthy() {
     world.set_state("w1", NodeState::Down);
     pass(&mut world, 600);
     assert_is(&world, "healthy");
+}
+
+#[test]
+fn a_scheduled_run_that_gets_no_node_is_a_problem() {
+    let schedule = swarm_types::job::schedule::JobSchedule::new(Schedule::parse("hourly").unwrap());
+    let mut world = start(web().constraint("node.labels.disk==ssd").with(|spec, _| {
+        spec.mode = Mode::ReplicatedJob { completions: 1, concurrent: 1 };
+        spec.schedule = Some(Box::new(schedule));
+    }));
+    assert_is(&world, "healthy");
+    pass(&mut world, 3000);
+    assert_is(&world, "failed: web.1: no suitable node");
+}
+
+#[test]
+fn an_unhealthy_task_does_not_make_its_service_healthy() {
+    let mut world = start(web());
+    let mut task = Task::clone(world.view().tasks().next().unwrap());
+    task.status.unhealthy_since = world.now;
+    world.change(|draft| assert!(draft.put_task(task)));
+    assert_is(&world, "changing");
+}
+
+#[test]
+fn a_lost_task_that_is_not_restarted_is_a_problem() {
+    let mut world = start(web().with(|_, task| task.restart.condition = RestartCondition::None));
+    world.set_state("w1", NodeState::Down);
+    pass(&mut world, 600);
+    assert_is(&world, "failed: web.1");
 }

@@ -15,7 +15,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
 use super::{Action, Finding, Query, Remedy, Topic, counted, remedy, span, task_name};
-use crate::monitoring::verdict::slot::{has_failed, is_failing};
+use crate::monitoring::slot::has_failed;
+use crate::monitoring::verdict::slot::is_failing;
 use crate::orchestrator::slot::Slot;
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::bytes;

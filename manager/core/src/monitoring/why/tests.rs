@@ -17,7 +17,7 @@ use swarm_types::text::{decimal, size, words};
 
 use super::*;
 use crate::monitoring::alert::wanted;
-use crate::monitoring::verdict::slot::runs;
+use crate::monitoring::slot::runs;
 use crate::testbed::Testbed;
 use crate::{control, volume};
 

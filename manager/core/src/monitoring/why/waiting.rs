@@ -18,7 +18,7 @@ use swarm_types::task::{Task, TaskSpec};
 
 use super::trial::{Demand, Trial};
 use super::{Action, Finding, MOST_SHOWN, Remedy, Topic, listed, remedy, task_name};
-use crate::monitoring::verdict::slot::runs;
+use crate::monitoring::slot::runs;
 use crate::node::absence::is_lost;
 use crate::scheduler::GroupKey;
 use crate::scheduler::advice::minute;
