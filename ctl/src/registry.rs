@@ -11,7 +11,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use http::{HeaderValue, Request};
 use serde_json::{Map, Value, json};
 use swarm_proto::v1::RegistryAuth;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{HUB, HUB_LOGIN, ImageName, login_host};
 
 use crate::docker_api::Body;
 use crate::endpoint;
@@ -19,9 +19,6 @@ use crate::error::{Failure, Outcome};
 use crate::output;
 use crate::text_file;
 
-/// Names of Docker Hub: in images, and in Docker's configuration.
-pub(crate) const HUB: &str = "docker.io";
-const HUB_KEY: &str = "https://index.docker.io/v1/";
 /// Error of a credential helper that has no login for a registry.
 const NOT_FOUND: &str = "credentials not found in native keychain";
 
@@ -34,18 +31,7 @@ pub(crate) struct DockerConfig {
 
 /// Returns the registry in an image's name.
 pub(crate) fn host_of_image(image: &str) -> String {
-    let domain = ImageName::parse(image).ok().and_then(|name| name.domain.map(str::to_owned));
-    plain(domain.as_deref().unwrap_or(HUB))
-}
-
-/// Converts a registry's address, such as `https://reg.example.com/v2/` or an old name of Docker Hub, to its name in
-/// images.
-pub(crate) fn plain(registry: &str) -> String {
-    let rest = registry.trim().trim_start_matches("https://").trim_start_matches("http://");
-    match rest.split('/').next().unwrap_or(rest) {
-        "" | "index.docker.io" | "registry-1.docker.io" => HUB.into(),
-        host => host.into(),
-    }
+    login_host(ImageName::split(image).registry()).to_owned()
 }
 
 /// Returns the login for an image's registry, if there is one. After an error, prints a warning and returns `None`.
@@ -129,7 +115,7 @@ impl DockerConfig {
         let keys =
             |name: &str| self.json.get(name).and_then(Value::as_object).into_iter().flat_map(Map::keys);
         let hosts: BTreeSet<String> =
-            keys("auths").chain(keys("credHelpers")).map(|key| plain(key)).collect();
+            keys("auths").chain(keys("credHelpers")).map(|key| login_host(key).to_owned()).collect();
         hosts.into_iter().filter_map(|host| Some((host.clone(), self.login(&host).ok()??))).collect()
     }
 
@@ -174,14 +160,14 @@ impl DockerConfig {
 
     fn entry(&self, registry: &str) -> Option<(&str, &Value)> {
         let auths = self.json.get("auths")?.as_object()?;
-        auths.iter().find(|(key, _)| plain(key) == registry).map(|(key, entry)| (key.as_str(), entry))
+        auths.iter().find(|(key, _)| login_host(key) == registry).map(|(key, entry)| (key.as_str(), entry))
     }
 
     /// Returns the name of the credential helper for a registry, if there is one.
     fn helper(&self, registry: &str) -> Option<String> {
         let own = self.json.get("credHelpers").and_then(Value::as_object);
         let own =
-            own.and_then(|all| all.iter().find(|(key, _)| plain(key) == registry)).map(|(_, name)| name);
+            own.and_then(|all| all.iter().find(|(key, _)| login_host(key) == registry)).map(|(_, name)| name);
         let name = own.or_else(|| self.json.get("credsStore"))?.as_str()?;
         (!name.is_empty()).then(|| name.to_owned())
     }
@@ -194,7 +180,7 @@ impl DockerConfig {
 }
 
 fn key(registry: &str) -> String {
-    if registry == HUB { HUB_KEY.into() } else { registry.into() }
+    if registry == HUB { HUB_LOGIN.into() } else { registry.into() }
 }
 
 /// Returns a login from a credential helper.
@@ -282,7 +268,7 @@ mod tests {
         let mut again = DockerConfig::read(path.clone()).unwrap();
         assert_eq!(again.login("reg:5000").unwrap(), Some(auth("a", "b:c")));
         assert_eq!(again.json["detachKeys"], "x");
-        assert!(again.json["auths"].get(HUB_KEY).is_some());
+        assert!(again.json["auths"].get(HUB_LOGIN).is_some());
         assert!(again.erase("reg:5000").unwrap() && !again.erase("reg:5000").unwrap());
         assert_eq!(DockerConfig::read(path).unwrap().login("reg:5000").unwrap(), None);
     }

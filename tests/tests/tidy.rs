@@ -653,6 +653,25 @@ const NO_VOLUME_DATA: [(&str, usize, &str); 10] = [
 ];
 
 #[test]
+fn one_module_knows_the_names_of_docker_hub() {
+    let mut odd = Vec::new();
+    for (path, text) in sources() {
+        let code = before_tests(&text).lines().filter(|line| !line.trim_start().starts_with("//"));
+        let mut literals = code.flat_map(|line| line.split('"').skip(1).step_by(2));
+        let is_name = |literal: &str| {
+            !literal.contains(' ') && (literal.contains("docker.io") || literal.starts_with("library/"))
+        };
+        if path != "types/src/image/name.rs"
+            && !path.contains("/testing")
+            && let Some(found) = literals.find(|one| is_name(one))
+        {
+            odd.push(format!("{path} has {found}: use types/src/image/name.rs"));
+        }
+    }
+    no_complaints("names of Docker Hub", &odd);
+}
+
+#[test]
 fn one_module_deletes_and_replaces_volume_data() {
     let mut odd = Vec::new();
     for (path, text) in sources() {

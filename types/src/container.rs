@@ -142,7 +142,7 @@ impl ContainerSpec {
 
     /// True if it serves the [web interface](crate::web). Docker's client adds a digest if some registry answers for the name.
     pub fn is_web_interface(&self) -> bool {
-        self.image.split('@').next() == Some(crate::web::IMAGE)
+        crate::image::name::without_digest(&self.image) == crate::web::IMAGE
     }
     /// True if nodes of released versions cannot expand the templates in the settings.
     fn has_new_templates(&self) -> bool {

@@ -11,6 +11,7 @@ pub(super) use swarm_proto::v1::dry_run_command::Command;
 use swarm_proto::v1::{
     ApplyRequest, ClusterChange, DryRunCommand, DryRunRequest, DryRunResponse, DryRunStep,
 };
+use swarm_types::image::name::without_digest;
 use tonic::{Code, Status};
 
 pub(super) use change::{name_versions, print_fields};
@@ -176,7 +177,7 @@ fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
         let mut values = vec![json!(step.number)];
         values.extend(texts.map(|text| json!(output::harmless(text))));
         values.push(json!(response.is_complete));
-        let image = output::harmless(step.image.split('@').next().unwrap_or_default());
+        let image = output::harmless(without_digest(&step.image));
         Row { values, shown: Some((IMAGE, image)) }
     };
     let listing = Listing { columns: COLUMNS, rows: response.steps.iter().map(row).collect() };

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use swarm_proto::v1::{CheckLoginRequest, RegistryAuth};
+use swarm_types::image::name::login_host;
 
 use super::image::node::first_ready;
 use crate::client::Client;
@@ -10,7 +11,7 @@ use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::output;
 use crate::prompt::{ask, unseen};
-use crate::registry::{DockerConfig, plain};
+use crate::registry::DockerConfig;
 use crate::text_file;
 
 #[derive(Debug, clap::Args)]
@@ -37,7 +38,7 @@ pub(crate) struct LogoutArgs {
 }
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
-    let registry = plain(args.registry.as_deref().unwrap_or_default());
+    let registry = login_host(args.registry.as_deref().unwrap_or_default()).to_owned();
     if args.password_stdin && args.username.is_none() {
         return Err(Failure::Usage("--password-stdin requires --username".into()));
     }
@@ -95,7 +96,7 @@ fn credentials(args: Args) -> Outcome<RegistryAuth> {
 }
 
 pub(crate) fn logout(args: &LogoutArgs) -> Outcome {
-    let registry = plain(args.registry.as_deref().unwrap_or_default());
+    let registry = login_host(args.registry.as_deref().unwrap_or_default()).to_owned();
     match DockerConfig::open()?.erase(&registry)? {
         true => output::line(&format!("Removing login credentials for {registry}")),
         false => output::line(&format!("Not logged in to {registry}")),

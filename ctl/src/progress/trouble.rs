@@ -1,5 +1,6 @@
 //! Error messages for a failed change of a service: the reason and the next step for the user.
 
+use swarm_types::image::name::without_digest;
 use swarm_types::task::state::TaskState;
 
 /// Maximum number of characters of a log line.
@@ -140,9 +141,9 @@ impl Trouble {
             },
             What::RolledBack { image } => {
                 let why = self.task.as_ref().map(|_| format!(" ({name}, {cause})")).unwrap_or_default();
-                match plain(&task.image) {
-                    new if !new.is_empty() && new != plain(image) => {
-                        format!("{new} failed{why}; {service} rolled back to {}", plain(image))
+                match without_digest(&task.image) {
+                    new if !new.is_empty() && new != without_digest(image) => {
+                        format!("{new} failed{why}; {service} rolled back to {}", without_digest(image))
                     }
                     _ => format!("the update of {service} failed{why}; rolled back"),
                 }
@@ -163,11 +164,6 @@ impl Trouble {
             ),
         }
     }
-}
-
-/// Returns the name of an image without its digest.
-fn plain(image: &str) -> &str {
-    image.split('@').next().unwrap_or(image)
 }
 
 #[cfg(test)]

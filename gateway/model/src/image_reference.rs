@@ -1,54 +1,15 @@
-//! Compares names of images.
+//! Matches images with the references and patterns of Docker's clients.
 
 use swarm_proto::v1;
 use swarm_types::id::is_prefix;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, is_same};
 
 use crate::pattern;
 
-/// Returns the short form that Docker prints, without the default registry `docker.io` and the default namespace
-/// `library`.
-fn familiar(name: &str) -> &str {
-    let hub = ["docker.io/", "index.docker.io/"].into_iter().find_map(|hub| name.strip_prefix(hub));
-    let name = hub.unwrap_or(name);
-    name.strip_prefix("library/").filter(|rest| !rest.contains('/')).unwrap_or(name)
-}
-
-/// Returns the name without tag and digest.
-fn repository(name: &str) -> &str {
-    let name = name.split('@').next().unwrap_or_default();
-    match name.rsplit_once(':') {
-        // A colon before a slash belongs to the registry's port.
-        Some((repository, tag)) if !tag.contains('/') => repository,
-        _ => name,
-    }
-}
-
-/// True if both names refer to the same image.
-pub fn is_same(one: &str, other: &str) -> bool {
-    let (Ok(a), Ok(b)) = (ImageName::parse(familiar(one)), ImageName::parse(familiar(other))) else {
-        return one == other;
-    };
-    let tag = |name: &ImageName<'_>| match (name.tag, name.digest) {
-        (None, None) => Some("latest".to_owned()),
-        (tag, _) => tag.map(str::to_owned),
-    };
-    let is_version = match (a.digest, b.digest) {
-        (Some(a), Some(b)) => a == b,
-        _ => tag(&a) == tag(&b),
-    };
-    (a.domain, a.path) == (b.domain, b.path) && is_version
-}
-
-/// Returns the digest in `pinned`, if the rest of it is `tag` in any spelling.
-pub fn digest_of_tag<'a>(pinned: &'a str, tag: &str) -> Option<&'a str> {
-    let (name, digest) = pinned.split_once('@')?;
-    (!tag.contains('@') && is_same(name, tag)).then_some(digest)
-}
-
-/// Returns the digest that an image has in the repository of `name`.
-pub fn digest_in<'a>(image: &'a v1::ImageInfo, name: &str) -> Option<&'a str> {
-    image.digests.iter().find_map(|known| digest_of_tag(known, repository(name)))
+/// Returns the short form that Docker prints, with the tag and digest as they are.
+fn familiar(text: &str) -> &str {
+    let name = ImageName::split(text);
+    &text[name.repository.len() - name.familiar_repository().len()..]
 }
 
 /// True if the reference is the image's id, a prefix of it, or one of its names.
@@ -62,7 +23,7 @@ pub fn is_named(image: &v1::ImageInfo, reference: &str) -> bool {
 /// True if the pattern matches the whole name, or the name without tag and digest.
 pub fn is_like(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (familiar(pattern), familiar(name));
-    pattern::is_like(pattern, name) || pattern::is_like(pattern, repository(name))
+    pattern::is_like(pattern, name) || pattern::is_like(pattern, ImageName::split(name).repository)
 }
 
 #[cfg(test)]
@@ -70,22 +31,6 @@ mod tests {
     use super::*;
 
     const DIGEST: &str = "sha256:0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a";
-
-    #[test]
-    fn names_of_the_same_image() {
-        let pinned = format!("busybox:1@{DIGEST}");
-        for (a, b, are_same) in [
-            ("busybox", "busybox:latest", true),
-            ("docker.io/library/busybox:1", "busybox:1", true),
-            ("r:5000/app", "r:5000/app:latest", true),
-            ("busybox:1", &pinned, true),
-            ("busybox", &pinned, false),
-            ("busybox:1", "busybox:2", false),
-            ("r:5000/app", "app", false),
-        ] {
-            assert_eq!((is_same(a, b), is_same(b, a)), (are_same, are_same), "{a} {b}");
-        }
-    }
 
     #[test]
     fn an_image_has_names_and_an_id() {

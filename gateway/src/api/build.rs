@@ -10,6 +10,7 @@ use swarm_gateway_model::image_reference::is_named;
 use swarm_gateway_model::request::standalone::cpu_limit;
 use swarm_proto::v1;
 use swarm_types::container::HOST_GATEWAY;
+use swarm_types::image::name::with_default_tag;
 use v1::build_image_request::Message as Input;
 use v1::build_image_response::Message as Output;
 
@@ -245,7 +246,9 @@ fn words(step: &v1::BuildImageResponse, tags: &[String]) -> Vec<Bytes> {
             let short: String = id.trim_start_matches("sha256:").chars().take(12).collect();
             let mut lines =
                 vec![line(&json!({"aux": {"ID": id}})), said(format!("Successfully built {short}\n"))];
-            lines.extend(tags.iter().map(|tag| said(format!("Successfully tagged {}\n", with_tag(tag)))));
+            lines.extend(
+                tags.iter().map(|tag| said(format!("Successfully tagged {}\n", with_default_tag(tag)))),
+            );
             lines
         }
         // The others only come to clients that request them.
@@ -259,12 +262,6 @@ fn title(text: &str) -> Option<String> {
     let (place, instruction) = text.strip_prefix('[')?.split_once("] ")?;
     let number = place.rsplit(' ').next().filter(|number| number.contains('/'))?;
     Some(format!("Step {number} : {instruction}"))
-}
-
-/// Adds the tag that a name without one has.
-fn with_tag(name: &str) -> String {
-    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    if has_tag { name.to_owned() } else { format!("{name}:latest") }
 }
 
 /// `docker builder prune`, also called by `docker system prune`.

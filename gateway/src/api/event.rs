@@ -9,10 +9,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use swarm_gateway_model::filter::Filters;
-use swarm_gateway_model::image_reference::{is_like, is_same};
+use swarm_gateway_model::image_reference::is_like;
 use swarm_gateway_model::node_network::shown_id;
 use swarm_gateway_model::{standalone, task_container};
 use swarm_proto::v1;
+use swarm_types::image::name::is_same;
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::Status;
 

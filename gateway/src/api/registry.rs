@@ -6,7 +6,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use http::StatusCode;
 use serde_json::{Value, json};
 use swarm_proto::v1;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, login_host};
 use tonic::{Code, Status};
 
 use crate::call::Call;
@@ -14,7 +14,6 @@ use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
 
-const HUB: &str = "docker.io";
 /// User name in the login that marks the password as an identity token.
 const IDENTITY: &str = "<token>";
 
@@ -81,16 +80,7 @@ pub(super) fn auth(call: &Call) -> Outcome<Option<v1::RegistryAuth>> {
 pub(super) fn logins(call: &Call) -> Outcome<std::collections::HashMap<String, v1::RegistryAuth>> {
     let all = header(call, "x-registry-config")?;
     let all = all.as_ref().and_then(Value::as_object).into_iter().flatten();
-    Ok(all.filter_map(|(address, auth)| Some((host(address), login(auth)?))).collect())
-}
-
-/// Returns the host name of a registry's address. Clients use the address of Docker Hub's first version.
-fn host(address: &str) -> String {
-    let host = address.split("://").last().unwrap_or(address).split('/').next().unwrap_or_default();
-    match host {
-        "" | "index.docker.io" | "registry-1.docker.io" => HUB.into(),
-        host => host.into(),
-    }
+    Ok(all.filter_map(|(address, auth)| Some((login_host(address).to_owned(), login(auth)?))).collect())
 }
 
 /// Stores the login of `--with-registry-auth`, with which nodes pull the service's image. A login that does not give
@@ -100,7 +90,7 @@ pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Out
     let Some(auth) = auth(call)? else { return Ok(None) };
     let name =
         ImageName::parse(image).map_err(|_| Problem::invalid(format!("invalid image name `{image}`")))?;
-    let registry = host(name.domain.unwrap_or(HUB));
+    let registry = login_host(name.registry()).to_owned();
     let (why, is_unknown) = match ask(daemon, image, Some(auth.clone())).await {
         Ok(found) => (found.digest.is_empty().then(|| "no registry has the image".to_owned()), false),
         Err(status) => (Some(status.message().to_owned()), status.code() == Code::Unavailable),
@@ -129,22 +119,11 @@ pub(super) async fn keep_login(daemon: &Daemon, call: &Call, image: &str) -> Out
 /// `docker login`.
 pub(crate) async fn check(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     let body = call.json().await?;
-    let registry = host(body["serveraddress"].as_str().unwrap_or_default());
+    let registry = login_host(body["serveraddress"].as_str().unwrap_or_default()).to_owned();
     // Without a user name, the node checks that the registry needs none.
     let auth = login(&body).unwrap_or_default();
     let request = v1::CheckLoginRequest { registry, auth: Some(auth) };
     let checked = daemon.own_node().check_login(request).await;
     checked.map_err(|e| failure(&e, StatusCode::UNAUTHORIZED))?;
     Ok(reply::json(&json!({"Status": "Login Succeeded", "IdentityToken": ""})))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::host;
-
-    #[test]
-    fn registries_are_known_by_host() {
-        assert_eq!(host("https://index.docker.io/v1/"), "docker.io");
-        assert_eq!(host("reg.example:5000"), "reg.example:5000");
-    }
 }

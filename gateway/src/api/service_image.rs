@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use swarm_gateway_model::image_reference::{digest_in, digest_of_tag, is_same};
-use swarm_gateway_model::request::service_image::{Change, pin};
+use swarm_gateway_model::request::service_image::{Change, set_image};
 use swarm_proto::v1;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, digest_in, digest_of_tag, is_same};
+use swarm_types::image::pin::{LIST_LIMIT, LOOKUP_LIMIT, Lookup, pin};
 use swarm_types::node::{Node, NodeState, Role};
 use swarm_types::service::ServiceSpec;
 use tokio::time::timeout;
@@ -16,19 +16,8 @@ use tonic::Status;
 
 use crate::daemon::Daemon;
 
-/// Time limit for the registry, a little above that of nodes.
-const LOOKUP: Duration = Duration::from_secs(35);
 /// Time limit for a registry that the request does not depend on.
 const OPTIONAL_LOOKUP: Duration = Duration::from_secs(2);
-/// Time limit for the lists of the nodes' images.
-const LIST: Duration = Duration::from_secs(3);
-
-/// Meaning of a tag.
-enum Found {
-    Digest(String),
-    /// Each node uses its own copy, or that of a manager.
-    Loaded,
-}
 
 /// Adds the digest to the image of a spec, and returns a warning if the service may not run the registry's current image.
 /// `before`: image of the stored spec, if there is one.
@@ -40,71 +29,53 @@ pub(super) async fn resolve(
 ) -> Option<String> {
     let tag = spec.task.container.image.clone();
     ImageName::parse(&tag).ok().filter(|name| name.digest.is_none())?;
-    let current = digest_of_tag(before, &tag);
-    let is_pulled = !spec.task.container.no_pull;
+    let (current, is_pulled) = (digest_of_tag(before, &tag), !spec.task.container.no_pull);
     if change != Change::Release {
-        pin(spec, before);
+        set_image(spec, before);
         // `docker service update --image TAG` sends this, and its user expects a release.
         let current = current.filter(|_| change == Change::Repeat && is_pulled)?;
         let found = timeout(OPTIONAL_LOOKUP, find(daemon, &tag, true)).await;
-        return matches!(found, Ok(Ok(Found::Digest(digest))) if digest != current).then(|| {
+        return matches!(found, Ok(Lookup::Digest(digest)) if digest != current).then(|| {
             format!("{tag} refers to another image now, but this update changes nothing: `docker service update --force` runs that image")
         });
     }
-    if !is_pulled {
-        return None;
-    }
-    match (find(daemon, &tag, current.is_some()).await, current) {
-        (Ok(Found::Loaded), _) => {}
-        (Ok(Found::Digest(digest)), Some(current)) if digest == current => pin(spec, before),
-        (Ok(Found::Digest(digest)), _) => pin(spec, &format!("{tag}@{digest}")),
-        (Err(why), Some(current)) => {
-            pin(spec, before);
-            return Some(format!(
-                "image {tag} may be outdated: it stays at {current}, because its tag could not be resolved ({why})"
-            ));
-        }
-        (Err(why), None) => {
-            return Some(format!(
-                "image {tag} could not be accessed on a registry to record its digest ({why}). Nodes may have \
-                 different versions of it"
-            ));
-        }
-    }
-    None
+    let lookup = if is_pulled { find(daemon, &tag, current.is_some()).await } else { Lookup::Loaded };
+    let pinned = pin(&tag, before, &lookup);
+    set_image(spec, &pinned.image);
+    pinned.warning
 }
 
 /// Looks for an image that was built or loaded on this node or the default node for builds, and then in the registry. `is_pinned`: the
 /// service has a digest for this tag.
-async fn find(daemon: &Daemon, tag: &str, is_pinned: bool) -> Result<Found, String> {
+async fn find(daemon: &Daemon, tag: &str, is_pinned: bool) -> Lookup {
     let own = daemon.own_node().get_image(v1::GetImageRequest { image: tag.to_owned() }).await;
     if let Some(found) = own.ok().and_then(|own| as_local(&own.into_inner().image?, tag, is_pinned)) {
-        return Ok(found);
+        return found;
     }
-    let copies = timeout(LIST, copies(daemon, tag, is_pinned)).await;
+    let copies = timeout(LIST_LIMIT, copies(daemon, tag, is_pinned)).await;
     let Copies { of_builder, are_all_local } = copies.ok().and_then(Result::ok).unwrap_or_default();
     if let Some(found) = of_builder {
-        return Ok(found);
+        return found;
     }
     // Other nodes are not trusted with a digest, but their copies show that there may be no registry.
     let is_optional = are_all_local && !is_pinned;
     if is_optional && ImageName::parse(tag).is_ok_and(|name| name.domain.is_none()) {
-        return Ok(Found::Loaded);
+        return Lookup::Loaded;
     }
-    let limit = if is_optional { OPTIONAL_LOOKUP } else { LOOKUP };
+    let limit = if is_optional { OPTIONAL_LOOKUP } else { LOOKUP_LIMIT };
     match timeout(limit, look_up(daemon, tag)).await {
-        Ok(found) => found.map_err(|status| status.message().to_owned()),
-        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
+        Ok(found) => found.unwrap_or_else(|status| Lookup::Failed(status.message().to_owned())),
+        Err(_) => Lookup::Failed(format!("no response within {} s", limit.as_secs())),
     }
 }
 
 /// Returns the meaning of a tag whose image is not from a registry.
-fn as_local(image: &v1::ImageInfo, tag: &str, is_pinned: bool) -> Option<Found> {
-    match digest_in(image, tag) {
-        None => Some(Found::Loaded),
-        Some(digest) if image.built => Some(Found::Digest(digest.to_owned())),
+fn as_local(image: &v1::ImageInfo, tag: &str, is_pinned: bool) -> Option<Lookup> {
+    match digest_in(&image.digests, tag) {
+        None => Some(Lookup::Loaded),
+        Some(digest) if image.built => Some(Lookup::Digest(digest.to_owned())),
         // An archive with digests may be older than what the service got from the registry.
-        Some(_) => (image.loaded && !is_pinned).then_some(Found::Loaded),
+        Some(_) => (image.loaded && !is_pinned).then_some(Lookup::Loaded),
     }
 }
 
@@ -112,7 +83,7 @@ fn as_local(image: &v1::ImageInfo, tag: &str, is_pinned: bool) -> Option<Found> 
 #[derive(Default)]
 struct Copies {
     /// That of the default node for builds, if it was built or loaded.
-    of_builder: Option<Found>,
+    of_builder: Option<Lookup>,
     /// True if there are some, and none is from a registry.
     are_all_local: bool,
 }
@@ -138,7 +109,7 @@ async fn copies(daemon: &Daemon, tag: &str, is_pinned: bool) -> Result<Copies, S
 }
 
 /// Requests the digest through the leader, which has the cluster's login for the registry.
-async fn look_up(daemon: &Daemon, tag: &str) -> Result<Found, Status> {
+async fn look_up(daemon: &Daemon, tag: &str) -> Result<Lookup, Status> {
     let request = v1::PullImageRequest { image: tag.to_owned(), only_look: true, ..Default::default() };
     let mut stream = daemon.control().pull_image(request).await?.into_inner();
     while let Some(mut progress) = stream.message().await? {
@@ -146,7 +117,7 @@ async fn look_up(daemon: &Daemon, tag: &str) -> Result<Found, Status> {
             return Err(Status::unavailable(progress.error));
         }
         if progress.done {
-            return Ok(progress.images.pop().map_or(Found::Loaded, Found::Digest));
+            return Ok(progress.images.pop().map_or(Lookup::Loaded, Lookup::Digest));
         }
     }
     Err(Status::unavailable("no node is ready to call the registry"))

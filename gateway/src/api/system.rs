@@ -7,6 +7,7 @@ use swarm_gateway_model::cluster;
 use swarm_gateway_model::image_reference::is_named;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
+use swarm_types::image::name::HUB_LOGIN;
 use swarm_types::task::placement::go_architecture;
 
 use super::sent;
@@ -137,7 +138,7 @@ fn abilities() -> Value {
         },
         "Debug": false, "ExperimentalBuild": false,
         "MemoryLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "PidsLimit": true, "IPv4Forwarding": true,
-        "LoggingDriver": "json-file", "CgroupDriver": "cgroupfs", "IndexServerAddress": "https://index.docker.io/v1/",
+        "LoggingDriver": "json-file", "CgroupDriver": "cgroupfs", "IndexServerAddress": HUB_LOGIN,
         "Labels": [], "LiveRestoreEnabled": true, "InitBinary": "swarmd-shim", "DefaultRuntime": "swarmd-shim",
         "Runtimes": {"swarmd-shim": {"path": "swarmd-shim"}},
         "CDISpecDirs": ["/etc/cdi", "/var/run/cdi"],

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use serde_json::{Value, json};
-use swarm_gateway_model::image_reference::{is_named, is_same};
+use swarm_gateway_model::image_reference::is_named;
 use swarm_gateway_model::platform;
 use swarm_proto::v1::node_api_client::NodeApiClient;
 use swarm_proto::{CHUNK_BYTES, v1};
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, digest_in, is_same};
 use swarm_types::task::placement::go_architecture;
 
 use super::image::check_platform;
@@ -101,7 +101,7 @@ fn follow(
 ) -> BoxStream<'static, Result<Bytes, Broken>> {
     let request = v1::PullOwnImageRequest { image: image.clone(), auth, ..Default::default() };
     let steps = async_stream::stream! {
-        yield Ok(line(&json!({"status": format!("Pulling from {}", repository(&image)), "id": tag_of(&image)})));
+        yield Ok(line(&json!({"status": format!("Pulling from {}", ImageName::split(&image).full_path()), "id": ImageName::split(&image).version()})));
         let mut steps = match node.follow_pull(request).await {
             Ok(steps) => steps.into_inner(),
             Err(e) => {
@@ -126,20 +126,6 @@ fn follow(
         }
     };
     steps.boxed()
-}
-
-/// Returns the path of an image in its registry, as Docker shows it: `library/redis`.
-fn repository(image: &str) -> String {
-    match ImageName::parse(image) {
-        Ok(name) if name.domain.is_none() && !name.path.contains('/') => format!("library/{}", name.path),
-        Ok(name) => name.path.to_owned(),
-        Err(_) => image.to_owned(),
-    }
-}
-
-fn tag_of(image: &str) -> &str {
-    let name = ImageName::parse(image).ok();
-    name.and_then(|name| name.digest.or(name.tag)).unwrap_or("latest")
 }
 
 /// Returns the message about a layer, in Docker's words.
@@ -171,12 +157,7 @@ fn pulled_lines(pulled: &v1::ImageInfo, image: &str, before: Option<&str>) -> Ve
 
 /// Returns the digest that an image has in the repository of the name `image`. In others it may have another.
 fn pulled_digest<'a>(pulled: &'a v1::ImageInfo, image: &'a str) -> Option<&'a str> {
-    if let Some((_, pinned)) = image.split_once('@') {
-        return Some(pinned);
-    }
-    let mut digests = pulled.digests.iter().filter_map(|known| known.split_once('@'));
-    let found = digests.find(|(repository, _)| is_same(&format!("{repository}:{}", tag_of(image)), image));
-    found.map(|(_, digest)| digest)
+    ImageName::split(image).digest.or_else(|| digest_in(&pulled.digests, image))
 }
 
 /// Splits pieces of a body, which may have any length, to the size of gRPC messages.
@@ -228,8 +209,10 @@ async fn pushed(daemon: &Daemon, name: &str, tag: &str) -> Outcome<Vec<String>> 
     }
     let images = own_images(daemon).await?;
     let tags = images.iter().flat_map(|image| &image.tags);
-    let mut tags: Vec<String> =
-        tags.filter(|known| is_same(known, &format!("{name}:{}", tag_of(known)))).cloned().collect();
+    let mut tags: Vec<String> = tags
+        .filter(|known| is_same(known, &format!("{name}:{}", ImageName::split(known).version())))
+        .cloned()
+        .collect();
     tags.sort();
     Ok(tags)
 }

@@ -85,12 +85,7 @@ pub(super) fn outputs(request: &SolveRequest) -> Result<Vec<Output>, Status> {
 fn full_name(name: &str) -> Result<String, Status> {
     let parsed = ImageName::parse(name).ok().filter(|name| name.digest.is_none());
     let parsed = parsed.ok_or_else(|| Status::invalid_argument(format!("invalid image name: {name:?}")))?;
-    let domain = match parsed.domain {
-        None | Some("index.docker.io") => "docker.io",
-        Some(domain) => domain,
-    };
-    let library = if domain == "docker.io" && !parsed.path.contains('/') { "library/" } else { "" };
-    Ok(format!("{domain}/{library}{}:{}", parsed.path, parsed.tag.unwrap_or("latest")))
+    Ok(format!("{}/{}:{}", parsed.registry(), parsed.full_path(), parsed.version()))
 }
 
 /// Sends the result of a build to all its outputs. Returns what the client prints about them.

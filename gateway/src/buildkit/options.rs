@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::v1;
+use swarm_types::image::name::ImageName;
 
 /// Address that clients use for an archive from their standard input.
 pub(super) const UPLOAD: &str = "http://buildkit-session/";
@@ -236,9 +237,7 @@ fn hosts(text: &str) -> Result<BTreeMap<String, String>, Refused> {
 
 /// True if an image name stands for Docker's own Dockerfile front end, whose syntax the builder has.
 fn is_own_syntax(image: &str) -> bool {
-    let name = image.split('@').next().unwrap_or_default();
-    let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
-    let name = name.strip_prefix("docker.io/").unwrap_or(name);
+    let name = ImageName::split(image).familiar_repository();
     matches!(name, "" | "docker/dockerfile" | "docker/dockerfile-upstream")
 }
 

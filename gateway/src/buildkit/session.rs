@@ -19,6 +19,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
+use swarm_types::image::name::{HUB, HUB_REGISTRY};
+
 use super::{MESSAGE_MAX, proto};
 
 /// Time that a build waits for the session that it names: the calls of a client arrive in any order.
@@ -26,8 +28,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Flow control of HTTP/2, in bytes. With its defaults, large contexts are slow.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
-/// Host that Docker's clients use for the login of Docker Hub.
-const HUB: &str = "registry-1.docker.io";
 
 /// Description of a session, from the headers of `POST /session` or the metadata of `Control/Session`.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -109,7 +109,7 @@ impl ClientSession {
         if !self.answers("/moby.filesync.v1.Auth/Credentials") {
             return Ok(None);
         }
-        let host = if registry == "docker.io" { HUB } else { registry }.to_owned();
+        let host = if registry == HUB { HUB_REGISTRY } else { registry }.to_owned();
         let request = proto::moby::filesync::v1::CredentialsRequest { host };
         let login = AuthClient::new(self.channel.clone()).credentials(request).await?.into_inner();
         Ok((!login.secret.is_empty()).then_some((login.username, login.secret)))

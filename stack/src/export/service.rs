@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_types::container::ContainerNetwork;
 use swarm_types::domain::Domain;
+use swarm_types::image::name::{ImageName, without_digest};
 use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::network::endpoint::{EndpointMode, Port, Protocol, PublishMode};
 use swarm_types::network::port_source::{LABEL_PREFIX, PortSources};
@@ -46,8 +47,7 @@ pub(super) fn write(spec: &ServiceSpec, objects: &Objects<'_>) -> Mapping {
 /// Writes the image without the digest of its tag, which would outweigh a tag that is edited later. The pull policy keeps that digest.
 fn image(entry: &mut Mapping, spec: &ServiceSpec) {
     let (whole, given) = (&spec.task.container.image, spec.annotations.labels.get(IMAGE_LABEL));
-    let name = whole.split('@').next().unwrap_or_default();
-    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    let (name, has_tag) = (without_digest(whole), ImageName::split(whole).tag.is_some());
     let is_resolved = given != Some(whole) && (has_tag || given.is_some_and(|given| given == name));
     let image = if is_resolved { name } else { whole };
     entry.set("image", image);

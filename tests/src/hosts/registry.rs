@@ -49,6 +49,8 @@ pub struct State {
     pub manifests: BTreeMap<String, Bytes>,
     /// Requests to the host of the blobs: true for each that had credentials.
     pub blob_requests: Vec<bool>,
+    /// Number of requests that a registry counts as pulls.
+    pub manifest_downloads: usize,
     drops_next: bool,
     has_repository: bool,
     blobs: BTreeMap<String, Bytes>,
@@ -183,7 +185,11 @@ impl State {
     fn content(&mut self, head: &Parts, kind: &str, name: &str, body: Bytes) -> Reply {
         let upload = format!("/v2/{REPOSITORY}/blobs/uploads/1");
         match (head.method.as_str(), kind) {
+            ("HEAD", "manifests") if self.manifests.contains_key(name) => {
+                reply(200, Some(("docker-content-digest", &digest(&self.manifests[name]))), "")
+            }
             ("GET", "manifests") if self.manifests.contains_key(name) => {
+                self.manifest_downloads += 1;
                 reply(200, None, self.manifests[name].clone())
             }
             ("PUT", "manifests") => {

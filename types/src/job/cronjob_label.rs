@@ -1,6 +1,7 @@
 //! Labels of swarm-cronjob, a program that runs as a service and starts other services by the clock.
 
 use crate::defaults::MAX_REPLICAS;
+use crate::image::name::ImageName;
 use crate::job::schedule::{JobSchedule, Overlap};
 use crate::service::{Mode, ServiceSpec};
 use crate::time::schedule::Schedule;
@@ -18,8 +19,7 @@ pub fn is_program(spec: &ServiceSpec) -> bool {
 
 /// True if the service has the image of swarm-cronjob, also without replicas.
 pub fn has_image(spec: &ServiceSpec) -> bool {
-    let image = spec.task.container.image.rsplit('/').next().unwrap_or_default();
-    image.split([':', '@']).next() == Some("swarm-cronjob")
+    ImageName::split(&spec.task.container.image).base_name() == "swarm-cronjob"
 }
 
 /// Returns the zone in which this service of swarm-cronjob reads schedules.

@@ -11,6 +11,7 @@ use swarm_proto::v1::{
     GetImageRequest, ImageProgress, LoadImageHeader, LoadImageRequest, PullImageRequest, TagImageRequest,
 };
 use swarm_sys::lock;
+use swarm_types::image::name::{ImageName, digest_in, without_digest};
 use swarm_types::node::{Node, NodeState};
 use tonic::Streaming;
 
@@ -37,7 +38,7 @@ pub(super) async fn copy(plan: &mut Plan<'_>, site: &Site<'_>, shares_logins: bo
         registry_login::share(&site.client, &Vec::from_iter(users.keys())).await?;
     }
     for (image, hosts) in &users {
-        output::note(&format!("Copying image {}", image.split('@').next().unwrap_or_default()));
+        output::note(&format!("Copying image {}", without_digest(image)));
         let name = provide(site, image, hosts).await?;
         for service in plan.services.iter_mut().filter(|service| service.old.image() == image) {
             Arc::make_mut(&mut service.spec.task).container.image.clone_from(&name);
@@ -101,26 +102,22 @@ async fn find<'s>(
     Ok(None)
 }
 
-/// Returns a name without tag and digest.
-fn repository(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or_default();
-    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
-}
-
 /// Returns the name with the digest in its registry; none for an image that was built or loaded.
 pub(super) fn pinned(image: &str, old: Option<&Image>) -> Option<String> {
     if image.contains('@') {
         return Some(image.to_owned());
     }
-    let mut digests = old?.repo_digests.iter().filter_map(|one| one.split_once('@'));
-    let own = repository(image).trim_start_matches("docker.io/").trim_start_matches("library/");
-    digests.find(|(name, _)| *name == own).map(|(_, digest)| format!("{image}@{digest}"))
+    digest_in(&old?.repo_digests, image).map(|digest| format!("{image}@{digest}"))
 }
 
 /// `docker save` does not keep the digest.
 pub(super) fn name_of_copy(image: &str, id: &str) -> String {
     let short: String = id.trim_start_matches("sha256:").chars().take(12).collect();
-    if image.contains('@') { format!("{}{COPY_TAG}{short}", repository(image)) } else { image.to_owned() }
+    if image.contains('@') {
+        format!("{}{COPY_TAG}{short}", ImageName::split(image).repository)
+    } else {
+        image.to_owned()
+    }
 }
 
 fn ready<'s>(site: &'s Site<'_>) -> impl Iterator<Item = &'s Node> {

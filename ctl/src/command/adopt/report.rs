@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarm_gateway_model::request::service;
 use swarm_types::data::DataKind;
+use swarm_types::image::name::without_digest;
 
 use super::old::Swarm;
 use super::plan::{Plan, PlannedVolume};
@@ -82,13 +83,10 @@ impl<'a> Report<'a> {
 
     fn rows(&self, plan: &Plan<'_>) -> Vec<Vec<String>> {
         let row = |kind: &str, name: &str, detail: String| vec![kind.to_owned(), name.to_owned(), detail];
-        let services = plan.services.iter().map(|service| {
-            row(
-                "service",
-                &service.old.name,
-                service.old.image().split('@').next().unwrap_or_default().to_owned(),
-            )
-        });
+        let services = plan
+            .services
+            .iter()
+            .map(|service| row("service", &service.old.name, without_digest(service.old.image()).to_owned()));
         let networks = plan.networks.iter().map(|spec| {
             let subnets: Vec<String> = spec.subnets.iter().map(|one| one.subnet.to_string()).collect();
             row("network", &spec.annotations.name, subnets.join(", "))

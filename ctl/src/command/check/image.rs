@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_gateway_model::image_reference::is_same;
 use swarm_proto::v1::{ListImagesRequest, NodeImages};
+use swarm_types::image::name::is_same;
 
 use super::finding::{Finding, Verdict};
 use crate::client::Client;

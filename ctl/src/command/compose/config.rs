@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarm_stack::model::{self, Service};
 use swarm_stack::{Unresolved, Variable};
+use swarm_types::image::name::with_default_tag;
 
 use super::body;
 use super::mount;
 use super::node::Node;
 use super::project::{FileFlags, Project};
-use crate::command::docker::image::pull::{look_up, whole_name};
+use crate::command::docker::image::pull::look_up;
 use crate::error::{Failure, Outcome};
 use crate::output;
 
@@ -212,7 +213,7 @@ async fn add_digests(model: &mut model::Project, node: &Node<'_>) -> Outcome {
         let Some(image) = service.image.as_mut().filter(|image| !image.contains('@')) else { continue };
         let found = look_up(image, node.api).await?;
         let digest = found["Descriptor"]["digest"].as_str().unwrap_or_default();
-        *image = format!("{}@{digest}", whole_name(image));
+        *image = format!("{}@{digest}", with_default_tag(image));
     }
     Ok(())
 }

@@ -4,9 +4,10 @@ mod audit;
 
 use serde_json::{Value, json};
 use swarm_gateway_model::filter::Filters;
-use swarm_gateway_model::image_reference::{is_like, is_same};
+use swarm_gateway_model::image_reference::is_like;
 use swarm_proto::v1::events_response::Message;
 use swarm_proto::v1::{ClusterEvent, EventsRequest, EventsResponse};
+use swarm_types::image::name::is_same;
 use swarm_types::time::Timestamp;
 
 use crate::client::Client;

@@ -9,6 +9,7 @@ use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
 use swarm_types::id::TaskId;
 use swarm_types::id::is_prefix;
+use swarm_types::image::name::without_digest;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -135,7 +136,7 @@ fn row(task: &Task, nodes: &BTreeMap<String, String>, whole: bool, now: Timestam
     let spec = &task.spec.container;
     let container = task.status.container.as_ref();
     let id = if whole { task.id.as_str() } else { task.id.short() };
-    let image = if whole { spec.image.as_str() } else { spec.image.split('@').next().unwrap_or_default() };
+    let image = if whole { spec.image.as_str() } else { without_digest(&spec.image) };
     let command = [spec.entrypoint.as_slice(), spec.args.as_slice()].concat().join(" ");
     let command = match (command.is_empty(), whole) {
         (true, _) => String::new(),

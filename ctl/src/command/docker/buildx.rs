@@ -7,9 +7,11 @@ use std::ffi::OsString;
 use clap::{Parser, Subcommand};
 use serde_json::{Value, json};
 
+use swarm_types::image::name::with_default_tag;
+
 use self::refused::PluginFlags;
 use crate::command::docker::builder::{self, BuilderCommand, PruneArgs};
-use crate::command::docker::image::pull::{Shown, look_up, whole_name};
+use crate::command::docker::image::pull::{Shown, look_up};
 use crate::command::docker::image::{push_tag, split};
 use crate::command::docker::plugin;
 use crate::command::image::build;
@@ -147,7 +149,7 @@ async fn build(args: BuildArgs, api: &DockerApi) -> Outcome {
     }
     build::run_here(args.common, api.target()).await?;
     for name in tags.iter().filter(|_| args.push) {
-        let name = whole_name(name);
+        let name = with_default_tag(name);
         push_tag(api, split(&name), "", Shown::Errors).await?;
     }
     Ok(())
@@ -180,7 +182,7 @@ async fn look(image: &str, api: &DockerApi) -> Outcome {
     let text = |place: &str| found.pointer(place).and_then(Value::as_str).unwrap_or_default();
     output::text(&format!(
         "Name:      {}\nMediaType: {}\nDigest:    {}\n\nManifests:\n",
-        whole_name(image),
+        with_default_tag(image),
         text("/Descriptor/mediaType"),
         text("/Descriptor/digest")
     ));

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use swarm_types::image::name::with_default_tag;
+
 use super::image::pull;
 use crate::docker_api::{DockerApi, Route};
 use crate::error::{Failure, Outcome};
@@ -104,7 +106,7 @@ pub(super) async fn create(mut flags: CreateFlags, attached: Attached, api: &Doc
     }
     let created = match api.post(route.clone(), &body).await {
         Err(failure) if failure.is_missing() && flags.pull == Pull::Missing => {
-            output::note(&format!("Unable to find image '{}' locally", pull::whole_name(image)));
+            output::note(&format!("Unable to find image '{}' locally", with_default_tag(image)));
             pull::pull(api, image, &flags.platform, pull::Shown::of(flags.quiet)).await?;
             api.post(route, &body).await?
         }

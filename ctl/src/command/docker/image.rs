@@ -13,6 +13,7 @@ pub(crate) use transfer::{ImportArgs, Push, import, push_image};
 use clap::Subcommand;
 use serde_json::{Value, json};
 use swarm_gateway_model::platform::{fits, to_json};
+use swarm_types::image::name::{ImageName, without_digest};
 use swarm_types::time::Timestamp;
 
 use super::inspect;
@@ -216,13 +217,10 @@ pub(super) async fn check_platform(api: &DockerApi, image: &str, platform: &str)
 
 /// Splits a name into the repository and its tag or digest, which is empty if missing.
 pub(crate) fn split(name: &str) -> (&str, &str) {
-    if let Some((repository, digest)) = name.split_once('@') {
-        return (repository, digest);
-    }
-    match name.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag),
-        _ => (name, ""),
-    }
+    let parts = ImageName::split(name);
+    parts
+        .digest
+        .map_or((parts.repository, parts.tag.unwrap_or_default()), |digest| (without_digest(name), digest))
 }
 
 /// For `--human=false`.

@@ -1,6 +1,7 @@
 //! `container ls`: lists the containers that the called node knows.
 
 use serde_json::{Map, Value, json};
+use swarm_types::image::name::without_digest;
 use swarm_types::text::human::duration;
 use swarm_types::time::Timestamp;
 
@@ -111,7 +112,7 @@ fn row(container: &Value, is_whole: bool, now: Timestamp) -> Row {
     let id = text(container, "Id");
     let short = if is_whole { id } else { id.get(..12).unwrap_or(id) };
     let image = text(container, "Image");
-    let image = if is_whole { image } else { image.split('@').next().unwrap_or_default() };
+    let image = if is_whole { image } else { without_digest(image) };
     let command = text(container, "Command");
     let command = if is_whole { command.to_owned() } else { human::cut(command, 20) };
     let created = Timestamp(container["Created"].as_u64().unwrap_or_default() * 1000);

@@ -9,6 +9,7 @@ use swarm_proto::NODE_DOWN;
 use swarm_proto::v1::{
     ImageInfo, ListImagesRequest, ListImagesResponse, ListOwnImagesRequest, ListOwnImagesResponse, NodeImages,
 };
+use swarm_types::image::name::{ImageName, digest_in};
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
 
@@ -109,7 +110,8 @@ fn listing(nodes: &[NodeImages], filter: &ImageFilter, whole: bool, now: Timesta
                 false => &image.tags,
             };
             for tag in tags {
-                let (repository, tag) = split(tag);
+                let name = ImageName::split(tag);
+                let (repository, tag) = (name.repository, name.version());
                 if filter.has_name(&format!("{repository}:{tag}")) {
                     let key = (repository.to_owned(), tag.to_owned(), image.id.as_str());
                     let known = images.entry(key).or_insert((image, Vec::new()));
@@ -128,23 +130,11 @@ fn listing(nodes: &[NodeImages], filter: &ImageFilter, whole: bool, now: Timesta
     Listing { columns: COLUMNS, rows: rows.collect() }
 }
 
-fn split(name: &str) -> (&str, &str) {
-    match name.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag),
-        _ => (name, "latest"),
-    }
-}
-
 fn row(repository: &str, tag: &str, image: &ImageInfo, nodes: &[&str], whole: bool, now: Timestamp) -> Row {
     let bare = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
     let id = if whole { image.id.as_str() } else { bare.get(..12).unwrap_or(bare) };
-    let of_repository = |d: &&String| d.split('@').next() == Some(repository);
-    let digest = image
-        .digests
-        .iter()
-        .find(of_repository)
-        .or(image.digests.first())
-        .map_or("<none>", |d| d.rsplit('@').next().unwrap_or(d));
+    let first = || ImageName::split(image.digests.first()?).digest;
+    let digest = digest_in(&image.digests, repository).or_else(first).unwrap_or("<none>");
     let created = Timestamp(image.created_at_ms);
     let mut nodes = nodes.to_vec();
     nodes.sort_unstable();

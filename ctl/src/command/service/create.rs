@@ -67,9 +67,10 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         true => Looked::default(),
         false => image::look(client, &spec.task.container.image).await,
     };
+    let warning = looked.warning(&spec.task.container.image, "");
     image::pin(&mut spec, &looked, "");
     if args.dry_run {
-        output::warnings(&Vec::from_iter(looked.warning));
+        output::warnings(&Vec::from_iter(warning));
         let change = Change::CreateService(CreateServiceRequest { spec: Some((&spec).into()) });
         return dry_run::run(client, vec![dry_run::apply(vec![change])], &args.format).await;
     }
@@ -85,7 +86,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let answer = client.control().create_service(request).await?.into_inner();
     output::line(&answer.service_id);
     client.warnings.print(&answer.warnings);
-    output::warnings(&Vec::from_iter(looked.warning));
+    output::warnings(&Vec::from_iter(warning));
     let wait = Wait { is_new: true, ..Wait::default() };
     progress::follow(client, &answer.service_id, &args.wait, wait).await?;
     if !args.wait.detach {

@@ -1,16 +1,13 @@
-//! Resolves the tag of a service's image to its current digest in the registry.
-//!
-//! This way all nodes run the same image, even if they pull it later, and an update to a tag that was pushed again has
-//! an effect (as with Docker's client).
+//! Looks up the tag of a service's image, for [`swarm_types::image::pin`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_gateway_model::image_reference::{digest_of_tag, is_same};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest};
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, digest_in, digest_of_tag, is_same};
+use swarm_types::image::pin::{self, LIST_LIMIT, LOOKUP_LIMIT, Lookup};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Platform;
 use tonic::{Code, Status};
@@ -18,43 +15,36 @@ use tonic::{Code, Status};
 use crate::client::Client;
 use crate::output::{self, human};
 
-/// Time limit for a lookup, a little above that of nodes. After that the command continues, because the image may already be on the
-/// nodes.
-const LOOK: Duration = Duration::from_secs(35);
 /// Time after which the user learns what the command waits for.
 const SLOW: Duration = Duration::from_secs(3);
-/// Time limit for the lists of the nodes' images.
-const LIST: Duration = Duration::from_secs(3);
 
 /// Result of the request to the registry.
 #[derive(Debug, Default)]
 pub(crate) struct Looked {
-    digest: Option<String>,
+    lookup: Lookup,
     /// Platforms that the image supports. Empty if unknown.
     platforms: Vec<Platform>,
-    /// True for an image that exists only on the nodes, whose tag refers to the nodes' own copy.
-    is_local: bool,
-    /// Reason why the lookup failed; empty: it did not.
-    pub(crate) error: String,
     /// True if the registry gave no answer, so that nothing is known about the image or the login.
     pub(crate) is_unknown: bool,
-    /// Warning for the user if the image was not found or its digest could not be determined.
-    pub(crate) warning: Option<String>,
+    /// For an image that the registry does not have: the result of [`missing`].
+    missing: Option<Option<String>>,
 }
 
 impl Looked {
     /// True if the image was found in a registry that accepted the user's login.
     pub(crate) fn is_on_registry(&self) -> bool {
-        self.digest.is_some()
+        matches!(self.lookup, Lookup::Digest(_))
     }
 
-    /// Returns a warning if [`pin`] keeps the digest of `before` only because the lookup failed.
-    pub(crate) fn kept(&self, image: &str, before: &str) -> Option<String> {
-        let digest = digest_of_tag(before, image).filter(|_| !self.error.is_empty())?;
-        Some(format!(
-            "image {image} may be outdated: it stays at {digest}, because its tag could not be resolved ({})",
-            self.error
-        ))
+    /// Returns the reason why the lookup failed; empty: it did not.
+    pub(crate) fn error(&self) -> &str {
+        if let Lookup::Failed(why) = &self.lookup { why } else { "" }
+    }
+
+    /// Returns the warning for a service that gets `image`, and has had `before`.
+    pub(crate) fn warning(&self, image: &str, before: &str) -> Option<String> {
+        let own = self.missing.clone().filter(|_| digest_of_tag(before, image).is_none());
+        own.unwrap_or_else(|| pin::pin(image, before, &self.lookup).warning)
     }
 }
 
@@ -65,37 +55,31 @@ pub(crate) async fn look(client: &Client, image: &str) -> Looked {
     let mut answer = tokio::time::timeout(SLOW, &mut lookup).await;
     if answer.is_err() {
         output::note(&format!("Waiting for the registry to resolve {image}"));
-        answer = tokio::time::timeout(LOOK - SLOW, lookup).await;
+        answer = tokio::time::timeout(LOOKUP_LIMIT - SLOW, lookup).await;
     }
     let mut progress = match answer {
         Ok(Ok(progress)) => progress,
         // The user's role may not allow lookups.
         Ok(Err(status)) if status.code() == Code::PermissionDenied => return Looked::default(),
         Ok(Err(status)) => unknown(status.message().to_owned()),
-        Err(_) => unknown(format!("no response within {} s", LOOK.as_secs())),
+        Err(_) => unknown(format!("no response within {} s", LOOKUP_LIMIT.as_secs())),
     };
     let (is_missing, digest) = (progress.refusal() == Some(Refusal::NoSuchImage), progress.images.pop());
     let ImageProgress { error, is_unknown, platforms, .. } = progress;
-    let warning = match error.as_str() {
-        "" => None,
-        unknown if is_missing => {
-            let mut control = client.control();
-            let request = control.list_images(ListImagesRequest::default());
-            let nodes = match tokio::time::timeout(LIST, request).await {
-                Ok(Ok(answer)) => answer.into_inner().nodes,
-                Ok(Err(_)) | Err(_) => Vec::new(),
-            };
-            missing(image, unknown, &nodes)
-        }
-        _ if image.contains('@') => None,
-        why => Some(format!(
-            "image {image} could not be accessed on a registry to record its digest ({why}). Nodes may have different \
-             versions of it"
-        )),
+    let missing = match is_missing {
+        true => Some(missing(image, &error, &images_of_nodes(client).await)),
+        false => None,
     };
-    let (is_local, platforms) =
-        (error.is_empty() && digest.is_none(), platforms.into_iter().map(Platform::from));
-    Looked { digest, platforms: platforms.collect(), is_local, error, is_unknown, warning }
+    let lookup =
+        if error.is_empty() { digest.map_or(Lookup::Loaded, Lookup::Digest) } else { Lookup::Failed(error) };
+    Looked { lookup, platforms: platforms.into_iter().map(Platform::from).collect(), is_unknown, missing }
+}
+
+async fn images_of_nodes(client: &Client) -> Vec<NodeImages> {
+    match tokio::time::timeout(LIST_LIMIT, client.control().list_images(ListImagesRequest::default())).await {
+        Ok(Ok(answer)) => answer.into_inner().nodes,
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
 }
 
 async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, Status> {
@@ -114,7 +98,7 @@ async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, St
 /// Returns the warning for an image that is not in the registry: the nodes that lack it, the reason why they cannot get
 /// it, and the alternatives. `None` if nodes get it from another one by its digest.
 fn missing(image: &str, error: &str, nodes: &[NodeImages]) -> Option<String> {
-    let (repository, _) = split(image);
+    let repository = ImageName::split(image).repository;
     let why = error.strip_prefix(&format!("No such image: {image}: ")).unwrap_or(error);
     let is_pinned = image.contains('@');
     let is_it = |known: &ImageInfo| {
@@ -137,7 +121,8 @@ fn missing(image: &str, error: &str, nodes: &[NodeImages]) -> Option<String> {
     let lacking =
         format!("{} {} {image}, and {why}", names(&lack), if lack.len() == 1 { "lacks" } else { "lack" });
     let tags = lack.iter().flat_map(|node| &node.images).flat_map(|image| &image.tags);
-    let alike: BTreeSet<&String> = tags.filter(|tag| split(tag).0 == repository).collect();
+    let alike: BTreeSet<&String> =
+        tags.filter(|tag| ImageName::split(tag).repository == repository).collect();
     let alike: Vec<String> = alike.into_iter().take(3).cloned().collect();
     Some(match (have.is_empty(), alike.is_empty()) {
         (false, _) => {
@@ -161,69 +146,23 @@ fn missing(image: &str, error: &str, nodes: &[NodeImages]) -> Option<String> {
 /// Adds the digest of the nodes' copies to a name, if it is the same for all. The user decides whether to use it: a
 /// worker in the wrong hands can report any image under this tag.
 fn with_digest<'a>(image: &str, copies: impl Iterator<Item = &'a ImageInfo>) -> Option<String> {
-    let (repository, _) = split(image);
-    let digest = |name: &'a String| name.strip_prefix(repository)?.strip_prefix('@');
-    let mut digests: BTreeSet<Option<&str>> =
-        copies.map(|copy| copy.digests.iter().find_map(digest)).collect();
+    let mut digests: BTreeSet<Option<&str>> = copies.map(|copy| digest_in(&copy.digests, image)).collect();
     let name = format!("{image}@{}", digests.pop_first()??);
     (digests.is_empty() && ImageName::parse(&name).is_ok()).then_some(name)
 }
 
-/// Returns repository and tag, without a digest.
-fn split(name: &str) -> (&str, &str) {
-    let name = name.split('@').next().unwrap_or_default();
-    match name.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag),
-        _ => (name, "latest"),
-    }
-}
-
-/// Adds the digest to the spec's image, and limits the placement to the image's platforms. `before`: image of the
-/// stored spec, kept if it has the same tag and the digest could not be determined.
+/// Adds the digest to the spec's image. Another image than `before`, that of the stored spec, also brings its platforms.
 pub(crate) fn pin(spec: &mut ServiceSpec, looked: &Looked, before: &str) {
-    let image = pinned(&spec.task.container.image, looked, before);
-    if image == before {
-        return put(spec, image, spec.task.placement.platforms.clone());
-    }
-    put(spec, image, looked.platforms.clone());
-}
-
-fn put(spec: &mut ServiceSpec, image: String, platforms: Vec<Platform>) {
     let task = Arc::make_mut(&mut spec.task);
-    (task.container.image, task.placement.platforms) = (image, platforms);
-}
-
-fn pinned(image: &str, looked: &Looked, before: &str) -> String {
-    match &looked.digest {
-        _ if image.contains('@') => image.to_owned(),
-        Some(digest) => format!("{image}@{digest}"),
-        None if looked.is_local => image.to_owned(),
-        None if digest_of_tag(before, image).is_some() => before.to_owned(),
-        None => image.to_owned(),
+    task.container.image = pin::pin(&task.container.image, before, &looked.lookup).image;
+    if task.container.image != before {
+        task.placement.platforms.clone_from(&looked.platforms);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn pinned(image: &str, digest: Option<&str>, before: &str) -> String {
-        super::pinned(image, &Looked { digest: digest.map(str::to_owned), ..Looked::default() }, before)
-    }
-
-    #[test]
-    fn a_tag_gets_the_digest_that_it_means_now() {
-        assert_eq!(pinned("web:1", Some("sha256:b"), "web:1@sha256:a"), "web:1@sha256:b");
-        assert_eq!(pinned("web:1", None, "web:1@sha256:a"), "web:1@sha256:a", "nobody knows better");
-        assert_eq!(pinned("web:1", None, "web:10@sha256:a"), "web:1");
-        assert_eq!(pinned("web", None, "web:latest@sha256:a"), "web:latest@sha256:a");
-        assert_eq!(pinned("web:1", None, ""), "web:1");
-        assert_eq!(
-            pinned("web@sha256:c", Some("sha256:b"), "web@sha256:a"),
-            "web@sha256:c",
-            "said by the user"
-        );
-    }
 
     #[test]
     fn what_is_missing_says_where_and_what_there_is_instead() {
@@ -293,7 +232,7 @@ mod tests {
         let platform = |name: &str| vec![Platform { os: "linux".into(), architecture: name.into() }];
         let mut spec = ServiceSpec::default();
         let looked = |digest: Option<&str>, platforms| Looked {
-            digest: digest.map(str::to_owned),
+            lookup: digest.map_or(Lookup::Skipped, |digest| Lookup::Digest(digest.into())),
             platforms,
             ..Looked::default()
         };

@@ -5,6 +5,7 @@ use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::service::{LIST, ServiceFilter};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{ListServicesRequest, ServiceEntry};
+use swarm_types::image::name::without_digest;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::service::Service;
 
@@ -66,7 +67,7 @@ fn replicas(service: &Service, entry: &ServiceEntry) -> String {
 
 fn row(service: &Service, replicas: &str) -> Row {
     let task = &service.spec.task;
-    let image = task.container.image.split('@').next().unwrap_or_default();
+    let image = without_digest(&task.container.image);
     Row {
         shown: None,
         values: vec![

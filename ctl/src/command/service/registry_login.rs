@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use swarm_proto::v1::PutRegistryLoginRequest;
+use swarm_types::image::name::HUB;
 
 use super::image;
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::output;
-use crate::registry::{DockerConfig, HUB, host_of_image};
+use crate::registry::{DockerConfig, host_of_image};
 
 /// Stores your logins in the cluster, for the repositories of these images. Fails if a login would replace another one, and the
 /// registry gives no answer: the stored one may have expired.
@@ -29,7 +30,7 @@ pub(crate) async fn share(client: &Client, images: &[&String]) -> Outcome {
     }
     let lookups = join_all(logins.keys().map(|image| image::look(client, image))).await;
     for ((image, (registry, auth)), looked) in logins.into_iter().zip(lookups) {
-        let (auth, unproven, why) = (Some(auth), !looked.is_on_registry(), &looked.error);
+        let (auth, unproven, why) = (Some(auth), !looked.is_on_registry(), looked.error());
         let request =
             PutRegistryLoginRequest { registry: registry.clone(), auth, unproven, image: image.clone() };
         if !client.control().put_registry_login(request).await?.into_inner().refused {

@@ -94,16 +94,17 @@ pub(crate) async fn run(mut args: Args, client: &Client) -> Outcome {
         }
         Ok(())
     };
+    let warn = |before: &str| {
+        output::warnings(args.flags.image.as_ref().and_then(|image| looked.warning(image, before)).as_slice())
+    };
     if args.dry_run {
-        output::warnings(looked.warning.as_slice());
+        warn("");
         let command = super::dry_command(client, &args.service, Change::Edit(&edit)).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
     let before = super::change(client, &args.service, Change::Edit(&edit)).await?;
     output::line(&args.service);
-    let kept =
-        args.flags.image.as_ref().and_then(|image| looked.kept(image, &before.spec.task.container.image));
-    output::warnings(&Vec::from_iter(kept.or(looked.warning)));
+    warn(&before.spec.task.container.image);
     follow(client, &before, &args.wait, Wait::default()).await?;
     if args.flags.adds_domain() && !args.wait.detach {
         let name = before.spec.annotations.name.clone();

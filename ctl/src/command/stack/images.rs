@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use swarm_gateway_model::image_reference::digest_of_tag;
 use swarm_stack::StackSpec;
 use swarm_stack::model::PullPolicy;
 use swarm_stack::plan::Cluster;
+use swarm_types::image::name::digest_of_tag;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Clock;
 
@@ -70,19 +70,17 @@ pub(super) async fn pin(
     let names: Vec<String> = looked.into_keys().collect();
     let answers = futures::future::join_all(names.iter().map(|name| image::look(client, name))).await;
     let looked: BTreeMap<String, Looked> = names.into_iter().zip(answers).collect();
-    let (nothing, mut kept) = (Looked::default(), BTreeMap::new());
+    let (nothing, mut kept, mut others) = (Looked::default(), BTreeMap::new(), BTreeMap::new());
     for (service, old) in stack.services.iter_mut().zip(&olds) {
         let image = service.spec.task.container.image.clone();
         let looked = looked.get(&image).unwrap_or(&nothing);
-        let warning = old.as_ref().and_then(|old| looked.kept(&image, &old.spec.task.container.image));
-        kept.extend(warning.map(|warning| (image, warning)));
+        let before = old.as_ref().map_or("", |old| &old.spec.task.container.image);
+        let warnings = if digest_of_tag(before, &image).is_some() { &mut kept } else { &mut others };
+        warnings.extend(looked.warning(&image, before).map(|warning| (image, warning)));
         pin_one(&mut service.spec, looked, old.as_ref());
     }
-    let others = looked.into_iter().filter(|(image, _)| !kept.contains_key(image));
-    Warnings {
-        others: others.filter_map(|(_, looked)| looked.warning).collect(),
-        kept: kept.into_values().collect(),
-    }
+    others.retain(|image, _| !kept.contains_key(image));
+    Warnings { kept: kept.into_values().collect(), others: others.into_values().collect() }
 }
 
 /// True if the digest of an image is requested from the registry. `age`: time since the service got this image, `None`

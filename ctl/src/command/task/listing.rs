@@ -7,6 +7,7 @@ use serde_json::json;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::task::{LIST, TaskFilter};
 use swarm_proto::v1::ListTasksResponse;
+use swarm_types::image::name::without_digest;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
@@ -125,7 +126,7 @@ fn row(
         _ => task.node.as_str(),
     };
     let image = &task.spec.container.image;
-    let image = if whole { image } else { image.split('@').next().unwrap_or(image) };
+    let image = if whole { image } else { without_digest(image) };
     // Notices are shown in the column for errors, where users look for problems.
     let error = match if task.status.err.is_empty() { task.notice.as_str() } else { &task.status.err } {
         "" => String::new(),

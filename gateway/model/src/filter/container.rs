@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::v1::ImageInfo;
 use swarm_types::container::volume::named;
+use swarm_types::image::name::is_same;
 use swarm_types::node::Node;
 
 use super::{Filters, task};
-use crate::image_reference::{is_named, is_same};
+use crate::image_reference::is_named;
 use crate::pattern;
 use crate::port_range::PortRange;
 use crate::request::Refused;

@@ -37,7 +37,7 @@ pub fn change(sent: &ServiceSpec, stored: &ServiceSpec, networks: &[Network]) ->
 }
 
 /// Replaces the image that a client has sent. `inspect` still shows the client's.
-pub fn pin(spec: &mut ServiceSpec, image: &str) {
+pub fn set_image(spec: &mut ServiceSpec, image: &str) {
     if spec.task.container.image != image {
         let tag = std::mem::replace(&mut Arc::make_mut(&mut spec.task).container.image, image.to_owned());
         sent::insert(&mut spec.sent, sent::IMAGE, json!([image, tag]));

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::hash::fnv;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{HUB, ImageName, OFFICIAL, login_host};
 use swarm_types::meta::{Annotations, Labels};
 
 use super::{Denied, data};
@@ -20,8 +20,6 @@ use crate::store::{Draft, View};
 pub const LABEL: &str = "swarm.registry";
 /// Label with the repository that a secret is the login for, as `HOST/PATH`. Earlier releases ignore such a secret.
 pub const REPOSITORY_LABEL: &str = "swarm.repository";
-/// Docker Hub in image names.
-const HUB: &str = "docker.io";
 /// Maximum length of a secret's name.
 const NAME_MAX: usize = 64;
 
@@ -56,7 +54,7 @@ pub fn put(
             "the user name for registry {registry} is empty or contains a colon"
         )));
     }
-    let registry = plain(registry);
+    let registry = login_host(registry);
     let own = repository(image);
     let is_of_other_user = read(draft, LABEL, registry).is_some_and(|known| known.username != login.username);
     if own.is_none() || !is_of_other_user {
@@ -108,10 +106,10 @@ pub fn find(view: &View, image: &str) -> Option<Login> {
 }
 
 /// Returns the repository of an image as `HOST/PATH`, the same for all its spellings.
-pub(super) fn repository(image: &str) -> Option<String> {
+fn repository(image: &str) -> Option<String> {
     let name = ImageName::parse(image).ok()?;
-    let registry = plain(name.domain.unwrap_or(HUB));
-    let path = name.path.strip_prefix("library/").filter(|_| registry == HUB).unwrap_or(name.path);
+    let registry = login_host(name.registry());
+    let path = name.path.strip_prefix(OFFICIAL).filter(|_| registry == HUB).unwrap_or(name.path);
     Some(format!("{registry}/{path}"))
 }
 
@@ -129,14 +127,6 @@ fn secret<'a>(view: &'a View, label: &str, scope: &str) -> Option<&'a DataObject
             && labels.get(label).is_some_and(|of| of == scope)
     };
     view.data().map(|data| &**data).find(is_it)
-}
-
-/// Maps the other names of Docker Hub to one.
-fn plain(registry: &str) -> &str {
-    match registry {
-        "" | "index.docker.io" | "registry-1.docker.io" => HUB,
-        other => other,
-    }
 }
 
 /// Returns the name of the secret that belongs to a host, such as `registry-login-reg.example.com-5000`: without colons,

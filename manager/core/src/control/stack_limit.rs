@@ -14,7 +14,7 @@ use std::sync::Arc;
 use swarm_types::container::user_namespace::REQUIRED_LEVEL;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::{ImageName, is_same};
 use swarm_types::job::cronjob_label;
 use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
 use swarm_types::network::Network;
@@ -22,7 +22,7 @@ use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 use swarm_types::volume::Volume;
 
-use super::{Denied, all_managers_know, registry_login, resolve, user_namespace};
+use super::{Denied, all_managers_know, resolve, user_namespace};
 use crate::domain::label_domain;
 use crate::store::{Change, Draft, Key, View};
 
@@ -113,14 +113,11 @@ pub fn mark(draft: &mut Draft) {
 
 /// Returns the reason why the user may not pull an image: the tag would move for a service of another stack.
 pub fn pull_refusal(view: &View, rights: &Rights, image: &str) -> Option<String> {
-    let tag = |image: &str| {
-        let name = ImageName::parse(image).ok().filter(|name| name.digest.is_none())?;
-        Some((registry_login::repository(image)?, name.tag.unwrap_or("latest").to_owned()))
-    };
-    let pulled = tag(image)?;
+    let is_tag = |image: &str| ImageName::split(image).digest.is_none();
     let others = view.services().filter(|other| !rights.owns(&other.spec.annotations.labels));
-    let mut specs = others.flat_map(|other| [&other.spec, other.newest_spec()]);
-    let is_used = specs.any(|spec| tag(&spec.task.container.image).as_ref() == Some(&pulled));
+    let mut images =
+        others.flat_map(|other| [&other.spec, other.newest_spec()]).map(|spec| &spec.task.container.image);
+    let is_used = is_tag(image) && images.any(|theirs| is_tag(theirs) && is_same(theirs, image));
     is_used.then(|| {
         format!("{image} may not be pulled, because another stack runs that tag: pull it by its digest")
     })

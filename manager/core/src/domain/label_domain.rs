@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::id::ServiceId;
+use swarm_types::image::name::ImageName;
 use swarm_types::meta::Labels;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -364,9 +365,9 @@ fn has_labels(spec: &ServiceSpec) -> bool {
 
 /// True if the service runs Traefik, which reads the labels itself.
 pub(crate) fn is_traefik(spec: &ServiceSpec) -> bool {
-    let image = spec.task.container.image.as_str();
-    let name = image.split('@').next().unwrap_or_default().rsplit('/').next().unwrap_or_default();
-    name.split(':').next() == Some("traefik") || setting::is_command(spec) || setting::is_environment(spec)
+    ImageName::split(&spec.task.container.image).base_name() == "traefik"
+        || setting::is_command(spec)
+        || setting::is_environment(spec)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use swarm_types::domain::is_port_of_domains;
 use swarm_types::id::ServiceId;
+use swarm_types::image::name::ImageName;
 use swarm_types::network::endpoint::Port;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -66,9 +67,7 @@ fn served(service: &Arc<Service>) -> impl Iterator<Item = (String, &str)> {
 
 /// Returns the name of a service's image in lower case, without registry, folders, tag and digest.
 fn image_name(spec: &ServiceSpec) -> String {
-    let image = spec.task.container.image.split('@').next().unwrap_or_default();
-    let last = image.rsplit('/').next().unwrap_or_default();
-    last.split(':').next().unwrap_or_default().to_ascii_lowercase()
+    ImageName::split(&spec.task.container.image).base_name().to_ascii_lowercase()
 }
 
 /// True if a service that takes port 80 or 443 may run Traefik.

@@ -11,24 +11,13 @@
 use std::collections::BTreeMap;
 
 use swarm_types::id::NodeId;
-use swarm_types::image::name::ImageName;
+use swarm_types::image::name::is_same;
 use swarm_types::node::Node;
 
 use crate::store::Draft;
 
 /// Most tags of one node, so that one that never returns does not grow without limit.
 const MOST_TAGS: usize = 1000;
-
-/// True if two names have the same repository and tag.
-pub fn is_same(a: &str, b: &str) -> bool {
-    let plain = |text| {
-        let name = ImageName::parse(text).ok()?;
-        let domain = name.domain.unwrap_or("docker.io").to_owned();
-        let path = name.path.strip_prefix("library/").unwrap_or(name.path).to_owned();
-        Some((domain, path, name.tag.unwrap_or("latest").to_owned()))
-    };
-    plain(a).is_some_and(|a| Some(a) == plain(b))
-}
 
 /// True if `image` may mean another image on this node than on the others. A digest means the same everywhere.
 pub fn is_outdated(node: &Node, image: &str) -> bool {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
 use swarm_manager_core::control::registry_login::{self, Login};
-use swarm_manager_core::image::outdated_tag::is_same;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::image::name::is_same;
 use swarm_types::node::Role;
 use tonic::{Status, Streaming};
 use v1::load_image_request::Message;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::join_all;
-use swarm_manager_core::image::outdated_tag::{self, is_same};
+use swarm_manager_core::image::outdated_tag;
 use swarm_proto::{NODE_DOWN, v1};
 use swarm_types::id::NodeId;
+use swarm_types::image::name::{ImageName, is_same};
 use swarm_types::node::{NodeState, Role};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -108,8 +109,8 @@ async fn keep_if_pinned(
 ) -> Result<(), Status> {
     let is_its_digest = |digest: &str| image.digests.iter().any(|name| name.ends_with(digest));
     let needed = super::of_services(&shared.state.view());
-    if needed.iter().filter_map(|name| name.split_once('@')).any(|(_, digest)| is_its_digest(digest)) {
-        let repository = tag.rsplit_once(':').map_or(tag, |(repository, _)| repository);
+    if needed.iter().filter_map(|name| ImageName::split(name).digest).any(is_its_digest) {
+        let repository = ImageName::split(tag).repository;
         let short: String = image.id.trim_start_matches("sha256:").chars().take(12).collect();
         let request =
             v1::TagImageRequest { image: image.id.clone(), name: format!("{repository}:outdated-{short}") };

@@ -11,6 +11,7 @@ use futures::Stream;
 use swarm_manager_core::store::{Event, Object, View};
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
+use swarm_types::image::name::without_digest;
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 use tokio::sync::broadcast;
@@ -135,7 +136,7 @@ fn brief_object_out(object: &Object) -> v1::Object {
     if let Some(v1::object::Object::Task(task)) = &mut converted.object {
         let spec = task.spec.take().unwrap_or_default();
         let reservations = spec.reservations.filter(|reserved| *reserved != v1::Resources::default());
-        let name = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
+        let name = |image: &str| without_digest(image).to_owned();
         let container =
             spec.container.map(|one| v1::ContainerSpec { image: name(&one.image), ..Default::default() });
         task.spec = Some(v1::TaskSpec { reservations, container, ..v1::TaskSpec::default() });

@@ -204,3 +204,47 @@ fn tags_that_need_no_registry() {
     assert_eq!(releases(h, "worker", 1)["w1"], "second");
     hosts.end();
 }
+
+/// Each client deploys the tag: first to a new service, and then again after each change of the registry.
+#[test]
+fn all_clients_pin_a_tag_alike() {
+    let hosts = Hosts::up(1, 0);
+    let h = &hosts;
+    let registry = registry(h, &[]);
+    let file = format!("services: {{web: {{image: '{TAG}', deploy: {{replicas: 0}}}}}}");
+    std::fs::write(h.scratch().join("stack.yaml"), file).unwrap();
+    move_tag(&registry, "v1");
+    ok(h, &format!("service create -d --replicas 0 --name own {TAG}"));
+    let spec = json!({"Name": "api", "Mode": {"Replicated": {"Replicas": 0}}, "TaskTemplate": {"ContainerSpec": {"Image": TAG}}});
+    call(h, "POST /services/create", &spec.to_string());
+    for (state, release, warning, has_downloads) in [
+        ("unchanged", "v1", "", false),
+        ("moved", "v2", "", true),
+        ("unchanged", "v2", "", false),
+        ("unreachable", "v2", "may be outdated", false),
+    ] {
+        move_tag(&registry, release);
+        registry.state().is_down = state == "unreachable";
+        registry.state().manifest_downloads = 0;
+        for name in ["own", "app_web", "api"] {
+            let printed = match name {
+                "own" => ok(h, &format!("service update -d --image {TAG} own")).stderr,
+                "app_web" => ok(h, "stack deploy -d -c stack.yaml app").stderr,
+                // Intended difference: a Docker client sends its tag with each update, so only a release resolves it.
+                _ => update(h, name, "", force),
+            };
+            assert_eq!(
+                printed.contains("may be outdated"),
+                !warning.is_empty(),
+                "{name}, {state}: {printed}"
+            );
+            let shown: Value = serde_json::from_str(&h.ok("m1", &format!("service inspect {name}"))).unwrap();
+            let task = &shown[0]["Spec"]["TaskTemplate"];
+            assert_eq!(task["ContainerSpec"]["Image"], pinned(&registry, release), "{name}, {state}");
+            // Intended difference: a Docker client chooses the platforms itself.
+            assert_eq!(task["Placement"]["Platforms"][0].is_object(), name != "api", "{name}, {state}");
+        }
+        assert_eq!(registry.state().manifest_downloads, usize::from(has_downloads), "{state}");
+    }
+    hosts.end();
+}

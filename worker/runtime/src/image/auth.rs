@@ -6,6 +6,8 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use serde::Deserialize;
 
+use swarm_types::image::name::login_host;
+
 use super::reference::Reference;
 
 /// Username and password for a registry. The `Debug` output does not contain the password.
@@ -51,7 +53,7 @@ struct Entry {
 /// Returns the credentials for `reference` from Docker's `config.json` (field `auths`; credential helpers are not run).
 pub fn auth_for(config_json: &[u8], reference: &Reference) -> Result<Option<RegistryAuth>, AuthFileError> {
     let file: File = serde_json::from_slice(config_json).map_err(AuthFileError::Json)?;
-    let Some((key, entry)) = file.auths.into_iter().find(|(key, _)| host_of(key) == reference.domain())
+    let Some((key, entry)) = file.auths.into_iter().find(|(key, _)| login_host(key) == reference.domain())
     else {
         return Ok(None);
     };
@@ -65,15 +67,6 @@ pub fn auth_for(config_json: &[u8], reference: &Reference) -> Result<Option<Regi
     let pair = text.as_deref().and_then(|t| t.split_once(':'));
     let (username, password) = pair.ok_or(AuthFileError::Encoding(key))?;
     Ok(Some(RegistryAuth { username: username.into(), password: password.trim_end_matches('\0').into() }))
-}
-
-/// Returns the host of a key. For Docker Hub, the key is the URL of an obsolete API.
-fn host_of(key: &str) -> &str {
-    let rest = key.strip_prefix("https://").or_else(|| key.strip_prefix("http://")).unwrap_or(key);
-    match rest.split('/').next().unwrap_or(rest) {
-        "index.docker.io" | "registry-1.docker.io" => "docker.io",
-        host => host,
-    }
 }
 
 /// Decodes base64, with or without padding.

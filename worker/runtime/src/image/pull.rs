@@ -85,7 +85,7 @@ impl ImageStore {
         })
     }
 
-    /// Returns the current digest and platforms of an image in its registry. Nothing is stored. `connect`: time limit for each
+    /// Returns the current digest and platforms of an image in its registry. No image is stored. `connect`: time limit for each
     /// connection, if it is below the usual one.
     pub async fn look(
         &self,
@@ -110,6 +110,12 @@ impl ImageStore {
         auth: Option<&RegistryAuth>,
     ) -> Result<Looked, PullError> {
         let registry = Registry::new(settings, &self.inner.pauses, reference, auth, Access::Pull).await?;
+        let known = swarm_sys::lock(&self.inner.looked).get(reference).cloned();
+        if let Some(known) = known
+            && registry.manifest_digest().await?.as_ref() == Some(&known.digest)
+        {
+            return Ok(known);
+        }
         let (bytes, digest) = registry.manifest(None).await?;
         let json = |source| PullError::Json { what: format!("manifest {digest}"), source };
         let platforms = match Document::parse(&bytes).map_err(json)? {
@@ -125,7 +131,12 @@ impl ImageStore {
                 vec![Platform { os: config.os, architecture: config.architecture }]
             }
         };
-        Ok(Looked { digest, platforms })
+        let (looked, mut all) = (Looked { digest, platforms }, swarm_sys::lock(&self.inner.looked));
+        if all.len() >= MOST_LOOKED {
+            all.clear();
+        }
+        all.insert(reference.clone(), looked.clone());
+        Ok(looked)
     }
 
     async fn pull_alone(
@@ -201,6 +212,9 @@ impl ImageStore {
         Ok(Pulled { id, manifest, repo_digest: repo_digest.familiar() })
     }
 }
+
+/// Most names whose last lookup is remembered.
+const MOST_LOOKED: usize = 4096;
 
 /// Information of a registry about an image.
 #[derive(Debug, Clone, PartialEq, Eq)]

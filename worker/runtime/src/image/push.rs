@@ -5,6 +5,8 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use swarm_types::image::name::{HUB, login_host};
+
 use super::auth::RegistryAuth;
 use super::digest::Digest;
 use super::error::{PullError, PushError, StoreError};
@@ -26,10 +28,7 @@ struct Parcel {
 impl ImageStore {
     /// Checks whether a registry accepts a login.
     pub async fn check_login(&self, registry: &str, auth: &RegistryAuth) -> Result<(), PullError> {
-        let host = match registry {
-            "" | "index.docker.io" | "registry-1.docker.io" => "docker.io",
-            host => host,
-        };
+        let host = login_host(registry);
         // The repository does not matter: only the registry's own API is used.
         let reference = Reference::parse(&format!("{host}/swarmctl/login"))?;
         let settings = &self.inner.settings.registry;
@@ -58,7 +57,7 @@ impl ImageStore {
         };
         sent.await.map_err(|e| match e {
             PullError::Denied { name } => {
-                let host = if reference.domain() == "docker.io" {
+                let host = if reference.domain() == HUB {
                     String::new()
                 } else {
                     format!(" {}", reference.domain())

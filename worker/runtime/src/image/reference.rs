@@ -8,10 +8,6 @@ use swarm_types::image::name::{ImageName, NAME_MAX, NotAnImage};
 
 use super::digest::Digest;
 
-const DEFAULT_DOMAIN: &str = "docker.io";
-const LEGACY_DOMAIN: &str = "index.docker.io";
-const OFFICIAL: &str = "library/";
-
 /// A normalised image name: registry, repository, and tag or digest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reference {
@@ -53,11 +49,11 @@ impl Reference {
             NotAnImage::TooLong => ReferenceError::TooLong,
         })?;
         let digest = written.digest.map(digest).transpose()?;
-        let (domain, path) = place(&written);
+        let (domain, path) = (written.registry().to_owned(), written.full_path());
         if domain.len() + 1 + path.len() > NAME_MAX {
             return Err(ReferenceError::TooLong);
         }
-        let tag = written.tag.or_else(|| digest.is_none().then_some("latest")).map(str::to_owned);
+        let tag = written.effective_tag().map(str::to_owned);
         Ok(Reference { domain, path, tag, digest })
     }
 
@@ -83,13 +79,7 @@ impl Reference {
     }
     /// Returns registry and repository as users write them: `nginx`.
     pub fn familiar_name(&self) -> String {
-        if self.domain != DEFAULT_DOMAIN {
-            return self.name();
-        }
-        match self.path.strip_prefix(OFFICIAL) {
-            Some(short) if !short.contains('/') => short.to_string(),
-            _ => self.path.clone(),
-        }
+        ImageName::split(&self.name()).familiar_repository().to_owned()
     }
     /// Returns the whole name as users write it: `nginx:1`, `nginx@sha256:…`.
     pub fn familiar(&self) -> String {
@@ -140,16 +130,6 @@ fn digest(text: &str) -> Result<Digest, ReferenceError> {
         true => ReferenceError::Algorithm(text.to_string()),
         false => ReferenceError::Format,
     })
-}
-
-/// Returns registry and repository, with Docker's defaults for missing parts.
-fn place(written: &ImageName<'_>) -> (String, String) {
-    let domain = written.domain.filter(|domain| *domain != LEGACY_DOMAIN).unwrap_or(DEFAULT_DOMAIN);
-    let is_official = domain == DEFAULT_DOMAIN && !written.path.contains('/');
-    (
-        domain.to_string(),
-        if is_official { format!("{OFFICIAL}{}", written.path) } else { written.path.to_string() },
-    )
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use reqwest::header::ACCEPT;
 use reqwest::{Response, StatusCode};
 
 use swarm_sys::error::chain;
@@ -111,12 +112,43 @@ impl<'a> Registry<'a> {
         self.small(what, path).await
     }
 
-    /// Sends the first request to a registry, which also determines if it uses TLS. `path`: below the repository.
+    /// Returns the digest of the manifest without a download, which registries would count as a pull. None if the registry
+    /// does not name it or refuses: only the answer to a download has the reason.
+    pub(crate) async fn manifest_digest(&self) -> Result<Option<Digest>, PullError> {
+        let name = self.reference.digest().map(Digest::as_str).or(self.reference.tag()).unwrap_or_default();
+        let (what, path) =
+            (format!("get manifest {}", self.reference.familiar()), format!("manifests/{name}"));
+        let path = path.as_str();
+        self.first(&what, |http| async move {
+            match http.send(&|client| client.head(http.url(path)).header(ACCEPT, manifest_types())).await {
+                Ok(response) => {
+                    let named = response.headers().get("docker-content-digest");
+                    Ok(named.and_then(|digest| Digest::parse(digest.to_str().ok()?).ok()))
+                }
+                Err(Fault::Refused { .. } | Fault::Status { .. }) => Ok(None),
+                Err(fault) => Err(fault),
+            }
+        })
+        .await
+    }
+
+    /// Returns a document. `path`: below the repository.
     pub(crate) async fn small(&self, what: &str, path: &str) -> Result<Vec<u8>, PullError> {
+        let get =
+            |http: Arc<Http>| async move { read_small(http.get(path, &manifest_types(), 0).await?).await };
+        self.first(what, get)
+            .await?
+            .ok_or_else(|| PullError::Size { what: "manifest".into(), wanted: JSON_MAX })
+    }
+
+    /// Sends the first request to a registry, which also determines if it uses TLS.
+    async fn first<T, F>(&self, what: &str, request: impl Fn(Arc<Http>) -> F) -> Result<T, PullError>
+    where
+        F: Future<Output = Result<T, Fault>>,
+    {
         let mut tries = Tries::new(self.settings);
         let mut may_be_plain = self.is_insecure;
         let patience = self.settings.first_answer.min(self.settings.stall);
-        let accept = [OCI_INDEX, DOCKER_LIST, OCI_MANIFEST, DOCKER_MANIFEST].join(", ");
         let end = Instant::now() + patience;
         // After a long wait, the error is returned at once, and the caller tries again.
         let is_late = |fault: &Fault, begun: Instant| {
@@ -126,14 +158,11 @@ impl<'a> Registry<'a> {
         loop {
             self.check_pause()?;
             let begun = Instant::now();
-            let http = self.http();
-            let answer = async { read_small(http.get(path, &accept, 0).await?).await };
-            let Ok(answer) = tokio::time::timeout(patience, answer).await else {
+            let Ok(answer) = tokio::time::timeout(patience, request(self.http())).await else {
                 return Err(self.stalled(what, patience));
             };
             match answer {
-                Ok(Some(bytes)) => return Ok(bytes),
-                Ok(None) => return Err(PullError::Size { what: "manifest".into(), wanted: JSON_MAX }),
+                Ok(answer) => return Ok(answer),
                 Err(fault) if may_be_plain && self.has_no_tls(&fault) => {
                     may_be_plain = false;
                     self.go_plain()?;
@@ -358,6 +387,10 @@ async fn read_small(mut response: Response) -> Result<Option<Vec<u8>>, Fault> {
         }
     }
     Ok(Some(bytes))
+}
+
+fn manifest_types() -> String {
+    [OCI_INDEX, DOCKER_LIST, OCI_MANIFEST, DOCKER_MANIFEST].join(", ")
 }
 
 fn wrap(reference: &Reference, what: &str, fault: Fault) -> PullError {

@@ -3,14 +3,13 @@
 use reqwest::Url;
 use serde::Deserialize;
 
+use swarm_types::image::name::{HUB, HUB_INDEX, OFFICIAL};
+
 use super::auth::RegistryAuth;
 use super::error::PullError;
 use super::reference::Reference;
 use super::registry::{Access, Registry};
 use super::store::ImageStore;
-
-/// Host of Docker Hub's search, which is not that of its registry.
-const HUB: &str = "index.docker.io";
 
 /// An image that a registry has found.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -67,10 +66,10 @@ fn split(term: &str) -> (&str, &str) {
     let term = term.trim();
     let (registry, words) = match term.split_once('/') {
         Some((host, words)) if host.contains(['.', ':']) || host == "localhost" => (host, words),
-        _ => (HUB, term),
+        _ => (HUB_INDEX, term),
     };
     match registry {
-        HUB | "docker.io" => (HUB, words.strip_prefix("library/").unwrap_or(words)),
+        HUB_INDEX | HUB => (HUB_INDEX, words.strip_prefix(OFFICIAL).unwrap_or(words)),
         own => (own, words),
     }
 }
@@ -82,12 +81,12 @@ mod tests {
     #[test]
     fn a_term_may_name_its_registry() {
         for (term, expected) in [
-            ("nginx", (HUB, "nginx")),
-            ("web server", (HUB, "web server")),
-            ("library/nginx", (HUB, "nginx")),
-            ("docker.io/library/nginx", (HUB, "nginx")),
+            ("nginx", (HUB_INDEX, "nginx")),
+            ("web server", (HUB_INDEX, "web server")),
+            ("library/nginx", (HUB_INDEX, "nginx")),
+            ("docker.io/library/nginx", (HUB_INDEX, "nginx")),
             ("reg.lab:5000/web shop", ("reg.lab:5000", "web shop")),
-            ("team/shop", (HUB, "team/shop")),
+            ("team/shop", (HUB_INDEX, "team/shop")),
         ] {
             assert_eq!(split(term), expected, "{term}");
         }

@@ -69,6 +69,8 @@ pub(crate) struct Inner {
     state: Mutex<State>,
     temp_number: AtomicU64,
     pub(crate) pauses: Pauses,
+    /// The last lookup of each name, which stays valid as long as the registry has the same digest.
+    pub(crate) looked: Mutex<std::collections::BTreeMap<Reference, super::Looked>>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) pulls: Flights<PullKey, Result<Pulled, Arc<PullError>>>,
     pub(crate) layer_flights: Flights<Digest, bool>,
@@ -141,6 +143,7 @@ impl ImageStore {
             state: Mutex::new(state),
             temp_number: AtomicU64::new(0),
             pauses: Pauses::default(),
+            looked: Mutex::default(),
             events: event::channel(),
             pulls: Flights::new(),
             layer_flights: Flights::new(),

@@ -9,15 +9,14 @@ use std::time::SystemTime;
 use nix::sys::stat::futimens;
 use nix::sys::time::TimeSpec;
 
+use swarm_types::image::name::digest_in;
+
 use super::digest::Digest;
 use super::store::{Image, ImageStore};
 
 /// True if a pull brings the image back, with all its names: a user may have tagged it for another repository.
 fn can_be_pulled(image: &Image) -> bool {
-    let is_pulled = |tag: &String| {
-        let repository = tag.rsplit_once(':').map(|(repository, _)| repository);
-        image.repo_digests.iter().any(|digest| digest.split('@').next() == repository)
-    };
+    let is_pulled = |tag: &String| digest_in(&image.repo_digests, tag).is_some();
     !image.is_built
         && !image.is_loaded
         && !image.repo_digests.is_empty()

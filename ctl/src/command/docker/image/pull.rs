@@ -6,6 +6,8 @@ use http::{Method, Response};
 use hyper::body::Incoming;
 use serde_json::Value;
 
+use swarm_types::image::name::{ImageName, with_default_tag};
+
 use super::progress::{Layers, line};
 use super::split;
 use crate::docker_api::{DockerApi, Route, empty, objects, request};
@@ -79,18 +81,13 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
         output::line("Using default tag: latest");
     }
     pull(api, &args.image, &args.platform, shown).await?;
-    output::line(&registry_name(&whole_name(&args.image)));
+    output::line(&registry_name(&with_default_tag(&args.image)));
     Ok(())
-}
-
-/// Returns an image's name with its tag.
-pub(in crate::command) fn whole_name(image: &str) -> String {
-    if split(image).1.is_empty() { format!("{image}:latest") } else { image.to_owned() }
 }
 
 /// Returns the description of an image in its registry: digest and platforms.
 pub(in crate::command) async fn look_up(image: &str, api: &DockerApi) -> Outcome<Value> {
-    let name = whole_name(image);
+    let name = with_default_tag(image);
     let route = Route::new(&["distribution", &name, "json"]);
     let answer = api.send(with_login(request(Method::GET, route, empty()), &name)).await?;
     let mut found = Value::Null;
@@ -104,18 +101,13 @@ pub(in crate::command) async fn look_up(image: &str, api: &DockerApi) -> Outcome
 
 /// Returns an image's name with its registry, as Docker prints it after a pull.
 fn registry_name(name: &str) -> String {
-    let first = name.split('/').next().filter(|_| name.contains('/')).unwrap_or_default();
-    let has_host = first.contains(['.', ':']) || first == "localhost";
-    match (has_host, name.contains('/')) {
-        (true, _) => name.to_owned(),
-        (false, true) => format!("docker.io/{name}"),
-        (false, false) => format!("docker.io/library/{name}"),
-    }
+    let parts = ImageName::split(name);
+    format!("{}/{}{}", parts.registry(), parts.full_path(), &name[parts.repository.len()..])
 }
 
 /// Pulls an image with the user's login for its registry.
 pub(in crate::command) async fn pull(api: &DockerApi, image: &str, platform: &str, shown: Shown) -> Outcome {
-    let name = whole_name(image);
+    let name = with_default_tag(image);
     pull_as(api, split(&name), platform, shown).await
 }
 
@@ -153,7 +145,7 @@ pub(super) async fn progress(answer: Response<Incoming>, shown: Shown) -> Outcom
 
 #[cfg(test)]
 mod tests {
-    use super::{registry_name, whole_name};
+    use super::{registry_name, with_default_tag};
 
     #[test]
     fn names_have_their_registry() {
@@ -163,7 +155,7 @@ mod tests {
             ("reg:5000/demo", "reg:5000/demo:latest"),
             ("localhost/demo@sha256:0a", "localhost/demo@sha256:0a"),
         ] {
-            assert_eq!(registry_name(&whole_name(given)), whole);
+            assert_eq!(registry_name(&with_default_tag(given)), whole);
         }
     }
 }

@@ -19,7 +19,7 @@ use swarm_types::time::Timestamp;
 use super::*;
 use crate::context::Context;
 use crate::control::apply::{self, NamedNetworks, Safeguards};
-use crate::control::{data, service};
+use crate::control::{data, registry_login, service};
 use crate::domain::certificate;
 use crate::domain::label_domain::middleware;
 use crate::store::Store;

@@ -145,7 +145,11 @@ fn objects_of_others_are_not_changed_or_taken() {
     }
     assert!(verdict(None, |draft| draft.put_service(web("wiki", |_| {}))).contains("begins with `shop_`"));
     let mut login = secret("shop");
-    login.spec.annotations.labels.insert(registry_login::LABEL.into(), "registry.example".into());
+    login
+        .spec
+        .annotations
+        .labels
+        .insert(crate::control::registry_login::LABEL.into(), "registry.example".into());
     assert!(verdict(None, |draft| draft.put_data(login)).contains("the label swarm.registry"));
     assert_eq!(verdict(None, |draft| draft.delete_volume(&"shop".into())), "");
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use swarm_types::image::name::{HUB, ImageName};
 use swarm_worker_agent::executor::{ExecError, OtherNodes};
 use tokio::sync::Mutex;
 use tokio_util::io::StreamReader;
@@ -198,9 +199,7 @@ impl Fetcher {
     ) -> ExecError {
         let mut more = advice;
         more.extend(others.map(|why| format!(", and {why}")));
-        let is_like = |tag: &String| {
-            tag.rsplit_once(':').is_some_and(|(repository, _)| repository == name.familiar_name())
-        };
+        let is_like = |tag: &String| ImageName::split(tag).repository == name.familiar_name();
         let alike: Vec<String> = self
             .images
             .list()
@@ -238,7 +237,7 @@ fn never_pulled(reference: &str, why: ExecError) -> ExecError {
 
 /// Returns advice for a registry that requires another login.
 fn login_advice(name: &Reference) -> String {
-    let host = if name.domain() == "docker.io" { String::new() } else { format!(" {}", name.domain()) };
+    let host = if name.domain() == HUB { String::new() } else { format!(" {}", name.domain()) };
     format!(
         " (run `swarmctl login{host}`, then `swarmctl service update --with-registry-auth` to send the \
          credentials to the nodes)"

@@ -9,13 +9,13 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
+use swarm_types::image::name::{HUB, HUB_REGISTRY};
+
 use super::challenge::Challenge;
 use super::{RegistrySettings, trust};
 use crate::image::auth::RegistryAuth;
 use crate::image::reference::Reference;
 
-/// Docker Hub's domain in image names, and the host of its registry.
-const HUB: (&str, &str) = ("docker.io", "registry-1.docker.io");
 /// Username in Docker's logins with an identity token instead of a password.
 const IDENTITY: &str = "<token>";
 /// Size limit in bytes of an error answer.
@@ -85,7 +85,7 @@ impl Http {
             .connect_timeout(settings.connect())
             .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")))
             .build()?;
-        let host = if host == HUB.0 { HUB.1 } else { host };
+        let host = if host == HUB { HUB_REGISTRY } else { host };
         let root = format!("{}://{host}", if has_tls { "https" } else { "http" });
         Ok(Http {
             client,

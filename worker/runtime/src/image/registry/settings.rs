@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_types::image::name::HUB;
+
 use super::trust::bare;
 use crate::image::reference::Reference;
 
@@ -52,7 +54,7 @@ impl Default for RegistrySettings {
 impl RegistrySettings {
     /// Returns the image's name in each mirror, if it is one of Docker Hub's.
     pub(crate) fn mirrors_of(&self, reference: &Reference) -> Vec<Reference> {
-        let mirrors = self.mirrors.iter().filter(|_| reference.domain() == "docker.io");
+        let mirrors = self.mirrors.iter().filter(|_| reference.domain() == HUB);
         mirrors.map(|mirror| reference.at(bare(mirror))).collect()
     }
 
