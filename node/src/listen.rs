@@ -21,6 +21,7 @@ use swarm_manager_server::raft::transport::raft_runtime;
 use swarm_manager_server::{Calls, Peer, serve_connection};
 use swarm_proto::callers::Caller;
 use swarm_sys::error::chain;
+use swarm_sys::essential;
 use swarm_sys::file::remove_if_exists;
 use swarm_sys::unix_socket;
 use tokio::io::AsyncReadExt;
@@ -78,7 +79,10 @@ impl ClusterListener {
         let stop = CancellationToken::new();
         // The task belongs to the `ClusterListener`, which waits for it.
         #[allow(clippy::disallowed_methods)]
-        let task = tokio::spawn(serve_remote(listener, identity, calls, docker, manager, stop.clone()));
+        let task = tokio::spawn(essential::task(
+            "the cluster port",
+            serve_remote(listener, identity, calls, docker, manager, stop.clone()),
+        ));
         Ok(ClusterListener { task, stop })
     }
 

@@ -10,6 +10,7 @@ use swarm_manager_server::call::serve::calls;
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::local_node_server::LocalNodeServer;
 use swarm_proto::v1::standalone_server::StandaloneServer;
+use swarm_sys::essential;
 use swarm_sys::file::remove_if_exists;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::Executor;
@@ -144,9 +145,15 @@ pub async fn run(
     crate::web_sockets::open(&settings.socket, manager_calls, &mut parts);
     let local = Arc::new(ArcSwap::from_pointee(local));
     for listener in listeners {
-        parts.spawn(serve_local(listener, local.clone(), docker.local(), stop.clone()));
+        parts.spawn(essential::task(
+            "the local socket",
+            serve_local(listener, local.clone(), docker.local(), stop.clone()),
+        ));
     }
-    parts.spawn_on(async move { executor.keep_up().await }, &settings.agent_runtime);
+    parts.spawn_on(
+        essential::task("the disk maintenance", async move { executor.keep_up().await }),
+        &settings.agent_runtime,
+    );
     let recorder = usage_recorder::record(node.clone(), containers.clone(), clock.clone());
     parts.spawn_on(recorder, &settings.agent_runtime);
     if let Some(settings) = settings.metrics.clone() {
@@ -157,12 +164,12 @@ pub async fn run(
     tracing::info!(version = env!("CARGO_PKG_VERSION"), build = swarm_sys::build::commit(), socket = %settings.socket.display(), "swarmd started");
     sd_notify::tell();
     let resuming = node.clone();
-    parts.spawn(async move {
+    parts.spawn(essential::task("the node maintenance", async move {
         resuming.resume(turn).await;
         containers.restore().await;
         tokio::join!(resuming.clone().call_missing_nodes(), resuming.keep_up());
-    });
-    parts.spawn(node.clone().certify_domains());
+    }));
+    parts.spawn(essential::task("the renewal of domain certificates", node.clone().certify_domains()));
     stop.cancelled().await;
     tracing::info!("swarmd stops");
     node.pause().await;

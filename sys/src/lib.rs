@@ -1,9 +1,10 @@
 //! Linux helpers that several crates need: atomic replacement of files, recursive removal of folders, processes, mounts,
 //! Unix sockets that pass open files, netlink, listening sockets, look-ups of names, name servers, errors with their causes,
-//! the program's own build.
+//! the program's own build, work whose panic ends the process.
 
 pub mod build;
 pub mod error;
+pub mod essential;
 pub mod fd;
 pub mod file;
 pub mod libraries;

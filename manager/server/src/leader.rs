@@ -3,7 +3,7 @@
 
 pub(crate) mod line;
 mod network_encoder;
-mod supervision;
+pub(crate) mod supervision;
 
 use line::LeaderLine;
 

@@ -34,6 +34,7 @@ use crate::certificate::ca::CaApi;
 use crate::control_api::ControlApi;
 use crate::image::{self, Transfers};
 use crate::leader::line::LeaderLine;
+use crate::leader::supervision::supervise;
 use crate::monitoring::alert::outage;
 use crate::monitoring::counts::{self, ClusterCounts, MetricsTarget};
 use crate::monitoring::task_access::PortsInUse;
@@ -373,9 +374,11 @@ fn start_parts(
     #[allow(clippy::disallowed_methods)]
     let driver = tokio::spawn(crate::leader::run(shared.clone(), stop.clone()));
     #[allow(clippy::disallowed_methods)]
-    let backups = tokio::spawn(backup::own::run(shared.clone(), backups, stop.clone()));
+    let backups = tokio::spawn(supervise(shared, "cluster backups", stop, move |shared, stop| {
+        backup::own::run(shared, backups.clone(), stop)
+    }));
     #[allow(clippy::disallowed_methods)]
-    let alerts = tokio::spawn(monitoring::alert::run(shared.clone(), stop.clone()));
+    let alerts = tokio::spawn(supervise(shared, "alerts", stop, monitoring::alert::run));
     #[allow(clippy::disallowed_methods)]
     let certificates =
         tokio::spawn(admin_certificate::usage::record(shared.clone(), certificates_used, stop.clone()));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_sys::essential;
 use swarm_worker_agent::{Agent, Dialer, Handle as AgentHandle, Settings as AgentSettings};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,8 @@ pub(crate) fn start_agent(
     let agent = agent.with_containers(machine.task_containers.clone());
     let stop = stop.clone();
     // The task belongs to `Member`, which waits for it.
-    let task = machine.agent_runtime.spawn(async move { agent.run(stop).await });
+    let task =
+        machine.agent_runtime.spawn(essential::task("the agent", async move { agent.run(stop).await }));
     Ok((handle, task))
 }
 

@@ -25,7 +25,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 use v1::session_message::Message;
@@ -228,7 +228,8 @@ impl Session {
                     Ok(Part::Command) => live.commands.retain(|_, handle| !handle.is_finished()),
                     // A cancelled command.
                     Err(e) if e.is_cancelled() => {}
-                    Err(e) => warn!(error = %e, "a part of the session panicked"),
+                    // Heartbeats would continue without the renewals or the reports. The driver connects again.
+                    Err(e) => std::panic::resume_unwind(e.into_panic()),
                 },
             }
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::LeaderLine;
 use crate::shared::Shared;
@@ -52,6 +53,28 @@ impl Supervised {
     /// Waits until a task has ended; `None` if there is no task.
     pub(super) async fn join_next(&mut self) -> Option<()> {
         self.tasks.join_next().await.map(drop)
+    }
+}
+
+/// Runs a loop of any manager until `stop`, and starts it again after each panic.
+pub(crate) fn supervise<F, S>(
+    shared: &Arc<Shared>,
+    name: &'static str,
+    stop: &CancellationToken,
+    start: S,
+) -> impl Future<Output = ()> + use<F, S>
+where
+    F: Future<Output = ()>,
+    S: Fn(Arc<Shared>, CancellationToken) -> F,
+{
+    let (shared, stop) = (shared.clone(), stop.clone());
+    async move {
+        while !survives(&shared.leader, name, Box::pin(start(shared.clone(), stop.clone()))).await {
+            if stop.run_until_cancelled(tokio::time::sleep(RETRY_PANICKED)).await.is_none() {
+                return;
+            }
+            shared.leader.set_panicked(name, false);
+        }
     }
 }
 

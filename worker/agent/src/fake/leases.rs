@@ -1,6 +1,7 @@
 //! [`FakeLeases`]: records the leases that the agent stores.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ pub struct FakeLeases {
     pub tasks: watch::Sender<BTreeSet<TaskId>>,
     /// Time of the clock.
     pub clock: watch::Sender<Duration>,
+    /// If set, the next renewal panics.
+    pub panics: AtomicBool,
     stored: Mutex<Vec<(Duration, TaskId, Lease)>>,
 }
 
@@ -34,6 +37,7 @@ impl LeaseService for FakeLeases {
     }
 
     fn now(&self) -> Duration {
+        assert!(!self.panics.swap(false, Ordering::Relaxed), "the test has requested a panic");
         *self.clock.borrow()
     }
 

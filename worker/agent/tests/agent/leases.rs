@@ -64,3 +64,16 @@ async fn a_new_session_renews_and_a_daemon_that_stops_extends() {
     assert!(world.manager.state().renewals.iter().any(|request| request.stopping));
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_panic_of_the_renewals_ends_the_session() {
+    let world = World::new().await;
+    world.manager.state().leases = Some([("t1", GRANT)].into());
+    need(&world, &["t1"]);
+    let _node = world.node();
+    let first = world.manager.until("a request", |s| s.renewals.first().cloned()).await;
+    world.executor.fake_leases().panics.store(true, std::sync::atomic::Ordering::Relaxed);
+    let is_renewed =
+        |s: &crate::dispatcher::State| s.renewals.iter().any(|one| one.session_id != first.session_id);
+    world.manager.until("a renewal in a new session", |s| is_renewed(s).then_some(())).await;
+}

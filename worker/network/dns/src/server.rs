@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use swarm_sys::essential;
 use swarm_sys::lock;
 use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use tokio::runtime::Handle;
@@ -125,12 +126,18 @@ impl Server {
         for socket in sockets.udp {
             socket.set_nonblocking(true)?;
             let socket = tokio::net::UdpSocket::from_std(socket)?;
-            loops.spawn_on(udp::serve(self.handler.clone(), location, socket), &self.runtime);
+            loops.spawn_on(
+                essential::task("the DNS server", udp::serve(self.handler.clone(), location, socket)),
+                &self.runtime,
+            );
         }
         for listener in sockets.tcp {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            loops.spawn_on(tcp::serve(self.handler.clone(), location, listener), &self.runtime);
+            loops.spawn_on(
+                essential::task("the DNS server", tcp::serve(self.handler.clone(), location, listener)),
+                &self.runtime,
+            );
         }
         lock(&self.listening).insert(location, loops);
         Ok(())

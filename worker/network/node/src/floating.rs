@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use swarm_sys::essential;
 use swarm_types::network::floating::{FloatingPart, FloatingRole, FloatingStatus};
 use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use swarm_worker_core::floating::{Claim, IDLE_STEP, Observation, STEP, Tenure};
@@ -48,7 +49,7 @@ impl FloatingAddresses {
         let host = Host::open()?;
         std::thread::Builder::new()
             .name("sw-floating".into())
-            .spawn(move || run(host, &received, &report))?;
+            .spawn(move || essential::run("the floating addresses", || run(host, &received, &report)))?;
         Ok(Self { order: Order::default(), orders, statuses })
     }
 

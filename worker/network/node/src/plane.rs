@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use swarm_sys::essential;
 use swarm_types::domain::Domain;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
@@ -123,7 +124,7 @@ impl DataPlane {
             (tasks, set, status, ends),
         );
         let mut running = JoinSet::new();
-        running.spawn(engine.run(orders));
+        running.spawn(essential::task("the network engine", engine.run(orders)));
         let (tasks, set, status) = watched;
         let (own, begun, https) = (own_networks, Mutex::default(), settings.https());
         let resolv_conf = settings.resolv_conf;

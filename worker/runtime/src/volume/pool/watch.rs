@@ -6,6 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use swarm_sys::error::chain;
+use swarm_sys::essential;
 use swarm_worker_agent::executor::volume::PoolState;
 use swarm_worker_core::pool::to_remove;
 
@@ -30,8 +31,9 @@ impl Volumes {
     pub(crate) fn watch(&self) -> io::Result<Watch> {
         let alive = Arc::new(());
         let (volumes, weak) = (self.clone(), Arc::downgrade(&alive));
-        let handle =
-            thread::Builder::new().name("pool".to_owned()).spawn(move || volumes.run_watch(&weak))?;
+        let handle = thread::Builder::new()
+            .name("pool".to_owned())
+            .spawn(move || essential::run("the watch of the volume pool", || volumes.run_watch(&weak)))?;
         self.pool.watcher.get_or_init(|| handle.thread().clone());
         Ok(Watch { _alive: alive })
     }
