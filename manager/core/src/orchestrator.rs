@@ -25,6 +25,7 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::service::release::Purpose;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 use new_task::{Start, create, set_desired};
@@ -191,7 +192,7 @@ impl Orchestrator {
             // No more than the plan can hold: the next pass creates the others.
             let free: Vec<u64> = mode::lowest_free(active).take(wanted.min(plan.room())).collect();
             for &number in &free {
-                create(plan, ctx, service, numbered(number), Start::Now, Reason::ScaledUp);
+                create(plan, ctx, service, numbered(number), Purpose::Fill, Start::Now, Reason::ScaledUp);
                 active.insert(number);
             }
             growth.allowed -= free.len();
@@ -270,6 +271,6 @@ fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, key: Slo
     if !slot.is_active() && mode::belongs_on(service, &node) {
         // A task that had to leave while the node was absent or drained may still be running.
         let start = if slot.tasks.iter().any(|t| t.is_live()) { Start::After(ctx.now) } else { Start::Now };
-        create(plan, ctx, service, key, start, Reason::NodeFits);
+        create(plan, ctx, service, key, Purpose::Fill, start, Reason::NodeFits);
     }
 }

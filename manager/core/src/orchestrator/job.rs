@@ -13,7 +13,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
 use super::mode::{belongs_on, lowest_free};
-use super::new_task::{Start, create_for, set_desired};
+use super::new_task::{Start, create, set_desired};
 use super::slot::numbered;
 use crate::context::Context;
 use crate::plan::Plan;
@@ -93,7 +93,7 @@ pub(super) fn replicate(
     let free: Vec<u64> = lowest_free(&begun).take(wanted.min(plan.room())).collect();
     for &number in &free {
         let start = if stopping.contains(&number) { Start::After(ctx.now) } else { Start::Now };
-        create_for(plan, ctx, service, numbered(number), run.purpose, start, Reason::ScaledUp);
+        create(plan, ctx, service, numbered(number), run.purpose, start, Reason::ScaledUp);
     }
     free.len() == wanted
 }
@@ -120,7 +120,7 @@ pub(super) fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Servic
         .all(|task| !task.is_wanted() && !task.is_live() && decide(task) != Decision::Never);
     if is_due && belongs_on(service, &node) {
         let start = if tasks.iter().any(|task| task.is_live()) { Start::After(ctx.now) } else { Start::Now };
-        create_for(plan, ctx, service, key, run.purpose, start, Reason::NodeFits);
+        create(plan, ctx, service, key, run.purpose, start, Reason::NodeFits);
     }
 }
 

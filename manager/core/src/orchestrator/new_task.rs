@@ -20,9 +20,10 @@ use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::release::{self, Chosen, Purpose};
+use crate::service::release::{self, Purpose};
 use crate::store::{SlotKey, View};
 use crate::task::awaited;
+use crate::volume::pinned;
 
 /// Largest number of ids that are generated to find one that sorts after another.
 const LATER_IDS: usize = 1000;
@@ -38,19 +39,7 @@ pub enum Start {
 }
 
 /// Creates a task for an empty slot.
-pub fn create(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    service: &Service,
-    key: SlotKey,
-    start: Start,
-    why: Reason,
-) -> TaskId {
-    create_for(plan, ctx, service, key, Purpose::Fill, start, why)
-}
-
-/// Does the same as [`create`], with the template for a purpose.
-pub(super) fn create_for(
+pub(super) fn create(
     plan: &mut Plan,
     ctx: &mut Context<'_>,
     service: &Service,
@@ -191,8 +180,7 @@ fn new_task(
     start: Start,
     ctx: &mut Context<'_>,
 ) -> Task {
-    let Chosen { spec, version: spec_version, release_number } =
-        release::template(view, service, key, purpose);
+    let template = release::template(view, service, key, purpose);
     let (desired_state, start_after) = match start {
         Start::Now => (TaskState::Running, Timestamp::ZERO),
         Start::After(at) => (TaskState::Ready, at),
@@ -205,9 +193,9 @@ fn new_task(
         service_annotations: annotations.unwrap_or_else(|| Arc::new(service.spec.annotations.clone())),
         slot: key.slot,
         node: if key.slot == 0 { key.node } else { NodeId::default() },
-        spec,
-        spec_version,
-        release_number,
+        spec: pinned::loosen(view, service, key.slot, template.spec),
+        spec_version: template.version,
+        release_number: template.release_number,
         desired_state,
         start_after,
         status: TaskStatus {

@@ -27,7 +27,6 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter::fits_forever;
 use crate::store::{Draft, SlotKey, View};
-use crate::volume::pinned;
 
 /// Purpose of a new task.
 #[derive(Debug, Clone, Copy)]
@@ -42,13 +41,6 @@ pub(crate) enum Purpose<'a> {
     Fill,
     /// It belongs to the [`held_run`] of a job.
     Finish,
-}
-
-/// Template of a new task.
-pub(crate) struct Chosen {
-    pub(crate) spec: Arc<TaskSpec>,
-    pub(crate) version: u64,
-    pub(crate) release_number: u64,
 }
 
 /// Numbers the templates of a changed service. One that the service or one of its tasks has had keeps its number, so that a
@@ -78,7 +70,12 @@ pub(crate) fn number(draft: &mut Draft, id: &ServiceId) {
 }
 
 /// Returns the template of a new task.
-pub(crate) fn template(view: &View, service: &Service, key: SlotKey, purpose: Purpose<'_>) -> Chosen {
+pub(crate) fn template<'a>(
+    view: &View,
+    service: &'a Service,
+    key: SlotKey,
+    purpose: Purpose<'a>,
+) -> Template<'a> {
     let is_blocked = || service.is_paused() || dependency::not_ready(view, service).is_some();
     let earlier = match purpose {
         Purpose::Rollout => None,
@@ -108,10 +105,7 @@ pub(crate) fn template(view: &View, service: &Service, key: SlotKey, purpose: Pu
                 && (is_blocked() || is_unreached())
         }),
     };
-    let Template { spec, version, release_number } = earlier.unwrap_or(service.template());
-    let spec =
-        if earlier.is_some() { pinned::loosen(view, service, key.slot, spec) } else { Arc::clone(spec) };
-    Chosen { spec, version, release_number }
+    earlier.unwrap_or(service.template())
 }
 
 /// Returns the last template that worked, if new tasks may get it.
