@@ -200,4 +200,7 @@ fn a_lost_task_that_is_not_restarted_is_a_problem() {
     world.set_state("w1", NodeState::Down);
     pass(&mut world, 600);
     assert_is(&world, "failed: web.1");
+    // By then the managers have given the task up.
+    pass(&mut world, 3 * 24 * 3600);
+    assert_is(&world, "failed: web.1");
 }
