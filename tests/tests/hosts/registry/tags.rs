@@ -228,8 +228,8 @@ fn all_clients_pin_a_tag_alike() {
         registry.state().manifest_downloads = 0;
         for name in ["own", "app_web", "api"] {
             let printed = match name {
-                "own" => ok(h, &format!("service update -d --image {TAG} own")).stderr,
-                "app_web" => ok(h, "stack deploy -d -c stack.yaml app").stderr,
+                "own" => ok(h, &format!("service update -d --image {TAG} own")).err,
+                "app_web" => ok(h, "stack deploy -d -c stack.yaml app").err,
                 // Intended difference: a Docker client sends its tag with each update, so only a release resolves it.
                 _ => update(h, name, "", force),
             };
