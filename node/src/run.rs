@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use swarm_identity::key_store::Unlocked;
+use swarm_manager_server::Calls;
 use swarm_manager_server::call::observe::traced;
 use swarm_manager_server::call::serve::calls;
 use swarm_proto::MAX_MESSAGE_BYTES;
@@ -143,17 +144,9 @@ pub async fn run(
     let mut parts = JoinSet::new();
     viewer_socket::open(&settings, local.clone(), &docker, &mut parts, stop.clone());
     crate::web_sockets::open(&settings.socket, manager_calls, &mut parts);
-    let local = Arc::new(ArcSwap::from_pointee(local));
-    for listener in listeners {
-        parts.spawn(essential::task(
-            "the local socket",
-            serve_local(listener, local.clone(), docker.local(), stop.clone()),
-        ));
-    }
-    parts.spawn_on(
-        essential::task("the disk maintenance", async move { executor.keep_up().await }),
-        &settings.agent_runtime,
-    );
+    serve_sockets(listeners, local, &docker, &mut parts, &stop);
+    let upkeep = essential::task("the disk maintenance", async move { executor.keep_up().await });
+    parts.spawn_on(upkeep, &settings.agent_runtime);
     let recorder = usage_recorder::record(node.clone(), containers.clone(), clock.clone());
     parts.spawn_on(recorder, &settings.agent_runtime);
     if let Some(settings) = settings.metrics.clone() {
@@ -175,6 +168,20 @@ pub async fn run(
     node.pause().await;
     parts.shutdown().await;
     remove_sockets(&settings)
+}
+
+fn serve_sockets(
+    listeners: Vec<UnixListener>,
+    calls: Calls,
+    docker: &Arc<DockerApi>,
+    parts: &mut JoinSet<()>,
+    stop: &CancellationToken,
+) {
+    let calls = Arc::new(ArcSwap::from_pointee(calls));
+    for listener in listeners {
+        let serving = serve_local(listener, calls.clone(), docker.local(), stop.clone());
+        parts.spawn(essential::task("the local socket", serving));
+    }
 }
 
 fn open_sockets(settings: &Settings) -> anyhow::Result<Vec<UnixListener>> {

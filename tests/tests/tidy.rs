@@ -661,7 +661,9 @@ fn one_module_knows_the_names_of_docker_hub() {
         let is_name = |literal: &str| {
             !literal.contains(' ') && (literal.contains("docker.io") || literal.starts_with("library/"))
         };
+        // In `xtask`, docker.io is Debian's package.
         if path != "types/src/image/name.rs"
+            && !path.starts_with("xtask/")
             && !path.contains("/testing")
             && let Some(found) = literals.find(|one| is_name(one))
         {

@@ -6,7 +6,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::panic::Location;
-use std::path::Path;
 
 use swarm_manager_core::leader::LOOPS;
 
@@ -90,8 +89,7 @@ impl Reached {
 
     /// Returns the lines of a file of this crate that are checks and were not reached. A file without any check is missed as a whole.
     pub fn missed_checks(&self, file: &str, is_check: impl Fn(&str) -> bool) -> Vec<String> {
-        let source =
-            std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("a source file");
+        let source = std::fs::read_to_string(file).expect("a source file");
         let lines: Vec<u32> =
             (1..).zip(source.lines()).filter(|(_, text)| is_check(text)).map(|(line, _)| line).collect();
         if lines.is_empty() {

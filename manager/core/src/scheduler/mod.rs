@@ -117,6 +117,10 @@ impl Group {
         Group { spec, release_number, needs: None, tasks, unexplained, blocked: None, unmet: String::new() }
     }
 
+    fn template(&self, key: GroupKey) -> Template<'_> {
+        Template { spec: &self.spec, version: key.spec_version, release_number: self.release_number }
+    }
+
     fn remove(&mut self, task: &Task) {
         self.tasks.remove(&(task.slot, task.id));
         self.unexplained.remove(&(task.slot, task.id));
@@ -379,12 +383,7 @@ impl Scheduler {
         let Some(group) = self.waiting.get_mut(&key) else { return true };
         if let Some(service) = plan.service(&key.service).cloned() {
             self.dependent.add(&service, key);
-            let template = Template {
-                spec: &group.spec,
-                version: key.spec_version,
-                release_number: group.release_number,
-            };
-            group.unmet = release::hold(plan, &service, template).unwrap_or_default();
+            group.unmet = release::hold(plan, &service, group.template(key)).unwrap_or_default();
             if !group.unmet.is_empty() {
                 group.blocked = None;
                 self.changed.insert(key);
