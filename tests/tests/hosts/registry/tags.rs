@@ -240,7 +240,9 @@ fn all_clients_pin_a_tag_alike() {
             );
             let shown: Value = serde_json::from_str(&h.ok("m1", &format!("service inspect {name}"))).unwrap();
             let task = &shown[0]["Spec"]["TaskTemplate"];
-            assert_eq!(task["ContainerSpec"]["Image"], pinned(&registry, release), "{name}, {state}");
+            // `inspect` shows the tag that a Docker client has sent.
+            let images = h.ok("m1", &format!("service history {name} --format '{{{{.Image}}}}'"));
+            assert_eq!(images.lines().last(), Some(pinned(&registry, release).as_str()), "{name}, {state}");
             // Intended difference: a Docker client chooses the platforms itself.
             assert_eq!(task["Placement"]["Platforms"][0].is_object(), name != "api", "{name}, {state}");
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use reqwest::header::ACCEPT;
 use reqwest::{Response, StatusCode};
 
 use swarm_sys::error::chain;
@@ -18,6 +17,7 @@ use super::reference::Reference;
 
 mod challenge;
 mod http;
+mod manifest;
 mod push;
 mod settings;
 mod trust;
@@ -90,46 +90,9 @@ impl<'a> Registry<'a> {
         Arc::clone(&self.http.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the manifest's bytes, unchanged, and their digest.
-    pub(crate) async fn manifest(&self, digest: Option<&Digest>) -> Result<(Vec<u8>, Digest), PullError> {
-        let named = digest.or(self.reference.digest());
-        let tag = self.reference.tag().unwrap_or("latest");
-        let path = format!("manifests/{}", named.map_or(tag, Digest::as_str));
-        let what =
-            format!("get manifest {}", digest.map_or_else(|| self.reference.familiar(), Digest::to_string));
-        let bytes = self.small(&what, &path).await?;
-        let actual = Digest::of(&bytes);
-        match named.filter(|named| **named != actual) {
-            Some(wanted) => {
-                Err(PullError::Digest { what: "manifest".into(), wanted: wanted.clone(), actual })
-            }
-            None => Ok((bytes, actual)),
-        }
-    }
-
     /// Returns the answer of the registry's own API, which belongs to no repository. `path` begins with a slash.
     pub(crate) async fn own_api(&self, what: &str, path: &str) -> Result<Vec<u8>, PullError> {
         self.small(what, path).await
-    }
-
-    /// Returns the digest of the manifest without a download, which registries would count as a pull. None if the registry
-    /// does not name it or refuses: only the answer to a download has the reason.
-    pub(crate) async fn manifest_digest(&self) -> Result<Option<Digest>, PullError> {
-        let name = self.reference.digest().map(Digest::as_str).or(self.reference.tag()).unwrap_or_default();
-        let (what, path) =
-            (format!("get manifest {}", self.reference.familiar()), format!("manifests/{name}"));
-        let path = path.as_str();
-        self.first(&what, |http| async move {
-            match http.send(&|client| client.head(http.url(path)).header(ACCEPT, manifest_types())).await {
-                Ok(response) => {
-                    let named = response.headers().get("docker-content-digest");
-                    Ok(named.and_then(|digest| Digest::parse(digest.to_str().ok()?).ok()))
-                }
-                Err(Fault::Refused { .. } | Fault::Status { .. }) => Ok(None),
-                Err(fault) => Err(fault),
-            }
-        })
-        .await
     }
 
     /// Returns a document. `path`: below the repository.
