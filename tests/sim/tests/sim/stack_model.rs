@@ -224,6 +224,16 @@ fn a_release_that_is_rolled_back_and_repeated_waits_again() {
     }
 }
 
+/// The old task of the broken slot is on a node that is down, so it never reports its end.
+#[test]
+fn scaling_down_removes_the_broken_slot_although_its_old_task_was_lost() {
+    let mut model = Model::new(Variant { has_step: true, ..Variant::of(9_882_660_845_785_339_609) });
+    for name in ["lose a node", "break web", "scale to 1 and to 2"] {
+        model.take(step::named(name), SETTLED);
+    }
+    model.finish();
+}
+
 #[test]
 #[ignore = "takes minutes: cargo xtask prove stacks/model"]
 fn all_three_steps_keep_the_rules() {

@@ -95,8 +95,12 @@ pub(crate) fn is_broken(monitor: Monitor, slot: &Slot, now: Timestamp) -> bool {
     };
     let failures = tasks().filter(|task| monitor.has_failed(task) && !is_covered(task));
     let failed_at = failures.map(|task| task.status.applied_at).max();
-    let has_passed_after =
-        |task: &Task, at| monitor.passed_at(task, now).is_some_and(|passed| task.is_live() || passed > at);
+    let has_passed_after = |task: &Task, at| match monitor.passed_at(task, now) {
+        None => false,
+        // A task that was given up before the failure may never report its end.
+        Some(_) if task.is_live() => task.is_wanted() || task.status.running_since > at,
+        Some(passed) => passed > at,
+    };
     failed_at.is_some_and(|at| !tasks().any(|task| has_passed_after(task, at)))
 }
 
