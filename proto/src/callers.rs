@@ -72,6 +72,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.Control/Events", USERS),
     ("/swarm.v1.Control/ListAuditRecords", USERS),
     ("/swarm.v1.Control/GetServiceHistory", USERS),
+    ("/swarm.v1.Control/ListStacks", USERS),
     ("/swarm.v1.Control/GetCluster", USERS),
     ("/swarm.v1.Control/GetJoinTokens", USERS),
     ("/swarm.v1.Control/GetUnlockKey", USERS),

@@ -25,6 +25,7 @@ mod rollout;
 mod security_label;
 mod service;
 mod service_version;
+mod stack;
 mod standalone;
 mod standby;
 mod task;

@@ -30,6 +30,7 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.Control/ListAddresses", View, Open),
     ("/swarm.v1.Control/GetService", View, Named),
     ("/swarm.v1.Control/GetServiceHistory", View, Named),
+    ("/swarm.v1.Control/ListStacks", View, Listed),
     ("/swarm.v1.Control/GetTask", View, Named),
     ("/swarm.v1.Control/GetNetwork", View, Named),
     ("/swarm.v1.Control/GetData", View, Named),

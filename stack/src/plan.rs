@@ -3,15 +3,15 @@
 //! [`plan`] compares the specs of a stack with the state of the cluster. `compare` converts a service's new spec to the
 //! form in which managers store it, `equivalent` ignores differences without a meaning,
 //! `fields` lists the differences of two specs with the key names of stack files,
-//! `prune` selects what is removed, `removed` records that for a rollback, `refusal` finds changes that cannot be made, and
-//! `rollback` undoes a deploy.
+//! `prune` selects what is removed, `refusal` finds changes that cannot be made, `rollback` undoes a deploy, and `released`
+//! serves stacks of which the managers have no record.
 
 mod compare;
 mod equivalent;
 pub(crate) mod fields;
 mod prune;
 mod refusal;
-pub mod removed;
+pub mod released;
 mod rollback;
 mod volume;
 
@@ -23,13 +23,14 @@ use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
 use swarm_types::service::Service;
+use swarm_types::stack::{RemovalKind, Stack};
 use swarm_types::volume::{Volume, VolumeSpec};
 
 use crate::specs::{External, NAMESPACE_LABEL, StackService, StackSpec};
 pub use fields::{Difference, differences};
-pub use prune::Needed;
+pub use prune::{Needed, removal};
 pub use refusal::refusals;
-pub use rollback::{Return, is_undone, last_deploy, last_good, way_back};
+pub use rollback::{Return, is_undone, last_deploy, return_point, way_back};
 pub use swarm_types::meta::revision;
 pub use volume::standby_note;
 
@@ -42,6 +43,10 @@ pub struct Cluster {
     pub data: Vec<DataObject>,
     /// Those of the stack need their `versions` for a rollback and for removals, or if the managers have rolled them back.
     pub services: Vec<Service>,
+    /// The managers' record of the stack, if they have one.
+    pub record: Option<Stack>,
+    /// True if the managers record deploys and finish them.
+    pub keeps_deploys: bool,
     /// Names of the services with a task that has failed and is not restarted.
     pub given_up: BTreeSet<String>,
     /// Names of the secrets whose content differs from that in the stack's files.
@@ -65,18 +70,8 @@ pub struct Plan {
     pub kept: Vec<Needed>,
     /// True if services get the number of a new deploy. Otherwise the steps at most finish the last one.
     pub is_new_deploy: bool,
-}
-
-impl Plan {
-    /// True if the plan has removals that must wait for its pre-deploy steps: until then the services keep their specs, and a
-    /// failure must leave the stack whole.
-    pub fn defers_removals(&self) -> bool {
-        let has_pre_deploy = |step: &Step| match step {
-            Step::CreateService(new) | Step::UpdateService { new, .. } => new.spec.pre_deploy.is_some(),
-            _ => false,
-        };
-        self.steps.iter().any(has_pre_deploy) && self.steps.iter().any(Step::is_removal)
-    }
+    /// Number of the deploy.
+    pub number: u64,
 }
 
 /// A change of the cluster.
@@ -191,7 +186,7 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
     }
     // They come first, so that they release what only one service can have.
     let removals = if prune { prune::services(stack, cluster) } else { Vec::new() };
-    plan.is_new_deploy = !removals.is_empty();
+    plan.is_new_deploy = !removals.is_empty() || takes_back_removal(stack, cluster);
     plan.steps.extend(removals);
     services(stack, cluster, &mut plan);
     number(&mut plan, last_deploy(&stack.name, cluster));
@@ -199,6 +194,20 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         prune::objects(stack, cluster, &mut plan);
     }
     Ok(plan)
+}
+
+/// True if the last deploy has yet to remove an object that is in the files again. Only another deploy can prevent that.
+fn takes_back_removal(stack: &StackSpec, cluster: &Cluster) -> bool {
+    cluster.record.iter().flat_map(Stack::waiting_removals).any(|removal| {
+        let is_it = |name: &str| name.eq_ignore_ascii_case(&removal.name);
+        match removal.kind {
+            RemovalKind::Service => stack.services.iter().any(|one| is_it(&one.spec.annotations.name)),
+            RemovalKind::Data(kind) => {
+                stack.data.iter().any(|(own, one)| *own == kind && is_it(&one.annotations.name))
+            }
+            RemovalKind::Network => stack.networks.iter().any(|one| is_it(&one.annotations.name)),
+        }
+    })
 }
 
 fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String> {
@@ -373,7 +382,7 @@ fn may_wait_in_vain(service: &Service, cluster: &Cluster) -> bool {
 
 /// True if the last deploy requested the same spec, and the managers have rolled it back.
 fn repeats(new: &StackService, old: &Service, stack: &str, cluster: &Cluster) -> bool {
-    rollback::withdrawn(old).is_some_and(|spec| {
+    old.withdrawn_spec().is_some_and(|spec| {
         let attempted = Service { spec: spec.clone(), ..Service::default() };
         revision(&spec.annotations.labels) == last_deploy(stack, cluster)
             && compare::as_stored(new, &attempted, cluster) == *spec
@@ -383,6 +392,7 @@ fn repeats(new: &StackService, old: &Service, stack: &str, cluster: &Cluster) ->
 /// Labels the new specs with the number of their deploy. `last`: that of the last one.
 fn number(plan: &mut Plan, last: u64) {
     let number = last + u64::from(plan.is_new_deploy);
+    plan.number = number;
     for step in &mut plan.steps {
         match step {
             Step::CreateService(new) | Step::UpdateService { new, .. } => {

@@ -37,6 +37,8 @@ pub struct Cluster {
     pub meta: Meta,
     /// Settings.
     pub spec: ClusterSpec,
+    /// Feature level of the release that has created the cluster; 0 for those before 0.6.0.
+    pub founder_level: u32,
     /// Account at the authority that issues the certificates of domains; none: the cluster's own authority does.
     pub acme: Option<crate::domain::acme::AcmeAccount>,
     /// State of these certificates, by name.

@@ -127,6 +127,8 @@ ids! {
     DataId,
     /// A volume.
     VolumeId,
+    /// Id of the record of a stack.
+    StackId,
     /// Id of a snapshot of volumes.
     SnapshotId,
     /// One registration of an agent with a dispatcher.

@@ -12,6 +12,7 @@ pub mod data;
 pub mod image;
 pub mod job;
 pub mod service;
+pub mod stack;
 pub mod volume;
 
 pub mod task;

@@ -22,8 +22,6 @@ pub type Labels = BTreeMap<String, String>;
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Label with the number of the deploy of a stack that has created a spec.
 pub const REVISION_LABEL: &str = "swarmd.stack.revision";
-/// Label of the config [`removal_record`] after a rollback has restored its objects.
-pub const RESTORED_LABEL: &str = "swarmd.stack.restored";
 
 /// Label with the number of replicas in the files of the last deploy.
 pub const REPLICAS_LABEL: &str = "swarmd.stack.replicas";
@@ -31,16 +29,6 @@ pub const REPLICAS_LABEL: &str = "swarmd.stack.replicas";
 /// Returns the value of [`REVISION_LABEL`]; 0 without one.
 pub fn revision(labels: &Labels) -> u64 {
     labels.get(REVISION_LABEL).and_then(|text| text.parse().ok()).unwrap_or_default()
-}
-
-/// Returns the name of the config that records what the last deploy of a stack has removed.
-pub fn removal_record(stack: &str) -> String {
-    format!("{stack}.removed")
-}
-
-/// Returns the stack whose [`removal_record`] has this name and these labels.
-pub fn stack_of_removal_record<'a>(name: &str, labels: &'a Labels) -> Option<&'a str> {
-    labels.get(STACK_LABEL).map(String::as_str).filter(|stack| name == removal_record(stack))
 }
 
 /// Name and labels that the user gives to an object.

@@ -47,6 +47,8 @@ pub struct Network {
     /// Services that no longer publish ports while tasks of theirs still run; only in the ingress network. Existing
     /// connections to these tasks may continue until they end.
     pub leaving: BTreeSet<ServiceId>,
+    /// True if its stack has given it up. It is deleted once its tasks have ended, unless a service uses it again.
+    pub is_removed: bool,
 }
 
 /// Settings of a network, as the user specifies them.

@@ -20,6 +20,7 @@ use crate::network::endpoint::{Endpoint, EndpointSpec};
 use crate::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
 use crate::service::release::Release;
 use crate::service::version::ServiceVersion;
+use crate::stack::writer::EarlierWriter;
 use crate::task::policy::UpdatePolicy;
 use crate::task::{self, TaskSpec};
 use crate::time::Timestamp;
@@ -74,6 +75,8 @@ pub struct Service {
     pub login_routes: BTreeMap<String, LoginRoute>,
     /// Ports and domains that the last automatic rollback has opened to more clients: see [`Service::rollback_warnings`].
     pub opened_by_rollback: Vec<String>,
+    /// Services that still write to data which a deploy or rollback has given to another. Its release and step wait for them.
+    pub earlier_writers: Vec<EarlierWriter>,
 }
 
 /// Domain of the cluster that answers at the URL of a login service.

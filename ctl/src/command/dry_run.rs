@@ -56,7 +56,11 @@ impl StepFormat {
 /// Returns the command for changes of one transaction.
 pub(super) fn apply(changes: Vec<Change>) -> Command {
     let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
-    Command::Apply(ApplyRequest { changes, dry_run: true, ..ApplyRequest::default() })
+    of_request(ApplyRequest { changes, ..ApplyRequest::default() })
+}
+
+pub(super) fn of_request(request: ApplyRequest) -> Command {
+    Command::Apply(ApplyRequest { dry_run: true, ..request })
 }
 
 /// Prints the changed fields, the warnings and the steps of the commands. Fails if the real ones would be refused.

@@ -289,6 +289,7 @@ fake! {
     snapshot_volumes SnapshotVolumesRequest SnapshotVolumesResponse,
     list_volume_snapshots ListVolumeSnapshotsRequest ListVolumeSnapshotsResponse,
     remove_volume_snapshot RemoveVolumeSnapshotRequest RemoveVolumeSnapshotResponse,
+    list_stacks ListStacksRequest ListStacksResponse,
     roll_back_stack_data RollBackStackDataRequest RollBackStackDataResponse,
     list_volume_backups ListVolumeBackupsRequest ListVolumeBackupsResponse,
     set_backup_target SetBackupTargetRequest SetBackupTargetResponse,

@@ -180,7 +180,8 @@ impl Progress {
                 | Object::Node(_)
                 | Object::Network(_)
                 | Object::Data(_)
-                | Object::Volume(_),
+                | Object::Volume(_)
+                | Object::Stack(_),
             )
             | None => {}
         }
@@ -198,7 +199,8 @@ impl Progress {
                 | Object::Node(_)
                 | Object::Network(_)
                 | Object::Data(_)
-                | Object::Volume(_),
+                | Object::Volume(_)
+                | Object::Stack(_),
             )
             | None => {}
         }

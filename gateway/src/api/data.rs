@@ -27,7 +27,7 @@ async fn get(daemon: &Daemon, kind: DataKind, id: &str) -> Outcome<DataObject> {
 
 pub(crate) async fn list(daemon: &Daemon, call: &Call, kind: DataKind) -> Outcome<Reply> {
     let filters = call.filters()?;
-    let request = v1::ListDataRequest { kind: wire(kind), all: false };
+    let request = v1::ListDataRequest { kind: wire(kind), all: false, knows_stacks: true };
     let entries = daemon.control().list_data(request).await?.into_inner().data;
     let mut out = Vec::new();
     for entry in entries {

@@ -78,6 +78,7 @@ fn key_out(key: &Key) -> v1::Key {
         Key::Task(id) => Wire::Task(id.to_string()),
         Key::Data(id) => Wire::Data(id.to_string()),
         Key::Volume(id) => Wire::Volume(id.to_string()),
+        Key::Stack(id) => Wire::Stack(id.to_string()),
     };
     v1::Key { key: Some(key) }
 }
@@ -93,6 +94,7 @@ fn key_in(key: Option<v1::Key>) -> Result<Key, CodecError> {
         Wire::Task(id) => Key::Task(id.parse().map_err(bad)?),
         Wire::Data(id) => Key::Data(id.parse().map_err(bad)?),
         Wire::Volume(id) => Key::Volume(id.parse().map_err(bad)?),
+        Wire::Stack(id) => Key::Stack(id.parse().map_err(bad)?),
     })
 }
 
@@ -115,12 +117,14 @@ fn change_out(change: &Change) -> v1::Change {
         }
         Change::PutData(d) => Wire::PutData(d.as_ref().into()),
         Change::PutVolume(v) => Wire::PutVolume(v.as_ref().into()),
+        Change::PutStack(s) => Wire::PutStack(s.as_ref().into()),
         Change::DeleteNode(id) => Wire::Delete(key_out(&Key::Node(*id))),
         Change::DeleteNetwork(id) => Wire::Delete(key_out(&Key::Network(*id))),
         Change::DeleteService(id) => Wire::Delete(key_out(&Key::Service(*id))),
         Change::DeleteTask(id) => Wire::Delete(key_out(&Key::Task(*id))),
         Change::DeleteData(id) => Wire::Delete(key_out(&Key::Data(*id))),
         Change::DeleteVolume(id) => Wire::Delete(key_out(&Key::Volume(*id))),
+        Change::DeleteStack(id) => Wire::Delete(key_out(&Key::Stack(*id))),
     };
     v1::Change { change: Some(change), kept_versions }
 }
@@ -136,6 +140,7 @@ fn change_in(wire: v1::Change) -> Result<Change, CodecError> {
         Wire::PutTask(put) => put_task_in(put)?,
         Wire::PutData(d) => Change::PutData(Arc::new(d.try_into()?)),
         Wire::PutVolume(v) => Change::PutVolume(Arc::new(v.try_into()?)),
+        Wire::PutStack(s) => Change::PutStack(Arc::new(s.try_into()?)),
         Wire::Delete(key) => match key_in(Some(key))? {
             Key::Node(id) => Change::DeleteNode(id),
             Key::Network(id) => Change::DeleteNetwork(id),
@@ -143,6 +148,7 @@ fn change_in(wire: v1::Change) -> Result<Change, CodecError> {
             Key::Task(id) => Change::DeleteTask(id),
             Key::Data(id) => Change::DeleteData(id),
             Key::Volume(id) => Change::DeleteVolume(id),
+            Key::Stack(id) => Change::DeleteStack(id),
             Key::Cluster => return Err(CodecError::Unknown("deletion of the cluster")),
         },
     })
@@ -202,6 +208,7 @@ impl SnapshotWriter {
             Object::Task(t) => Wire::Task(self.task(t)),
             Object::Data(d) => Wire::Data(d.as_ref().into()),
             Object::Volume(v) => Wire::Volume(v.as_ref().into()),
+            Object::Stack(s) => Wire::Stack(s.as_ref().into()),
         };
         v1::Object { object: Some(object) }
     }
@@ -261,6 +268,7 @@ impl SnapshotReader {
             Wire::Task(t) => Object::Task(Arc::new(self.task(t)?)),
             Wire::Data(d) => Object::Data(Arc::new(d.try_into()?)),
             Wire::Volume(v) => Object::Volume(Arc::new(v.try_into()?)),
+            Wire::Stack(s) => Object::Stack(Arc::new(s.try_into()?)),
         })
     }
 

@@ -101,7 +101,7 @@ impl ControlLoop for Allocator {
 
     fn observe(&mut self, event: &Event) {
         match (event.latest(), event.now().is_some()) {
-            (Object::Cluster(_) | Object::Data(_) | Object::Volume(_), _) => {}
+            (Object::Cluster(_) | Object::Data(_) | Object::Volume(_) | Object::Stack(_), _) => {}
             (Object::Network(network), there) => {
                 self.dirty.ingress |= network.spec.ingress
                     && !matches!(event, Event::Updated { old: Object::Network(old), .. } if old.subnets == network.subnets);

@@ -169,7 +169,8 @@ impl DryRun {
                 | Object::Node(_)
                 | Object::Network(_)
                 | Object::Data(_)
-                | Object::Volume(_) => {}
+                | Object::Volume(_)
+                | Object::Stack(_) => {}
             }
         }
         Ok(())

@@ -65,6 +65,8 @@ pub const LOOPS: &[(&str, Restore)] = &[
     ("exposure", |view| Box::new(Exposure::restore(view))),
     ("logins", |view| Box::new(crate::web::login::EndedLogins::restore(view))),
     ("enforcer", |view| Box::new(Enforcer::restore(view))),
+    // Before the loops that start and stop tasks, so that they act on its removals in the same pass.
+    ("deploys", |view| Box::new(crate::stack::finish::Deploys::restore(view))),
     ("pre-deploy", |view| Box::new(Steps::restore(view))),
     ("orchestrator", |view| Box::new(Orchestrator::restore(view))),
     ("restart", |view| Box::new(Restart::restore(view))),

@@ -142,7 +142,11 @@ impl Orchestrator {
                     self.dirty_services.insert(task.service);
                 }
             }
-            Object::Cluster(_) | Object::Network(_) | Object::Data(_) | Object::Volume(_) => {}
+            Object::Cluster(_)
+            | Object::Network(_)
+            | Object::Data(_)
+            | Object::Volume(_)
+            | Object::Stack(_) => {}
         }
     }
 

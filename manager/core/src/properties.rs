@@ -294,6 +294,7 @@ fn check_loops(world: &Testbed) -> Reached {
         check_loop("exposure", &loops.exposure, world),
         check_loop("logins", &loops.logins, world),
         check_loop("enforcer", &loops.enforcer, world),
+        check_loop("deploys", &loops.deploys, world),
         check_loop("pre-deploy", &loops.steps, world),
         check_loop("orchestrator", &loops.orchestrator, world),
         check_loop("restart", &loops.restart, world),
@@ -515,7 +516,7 @@ fn check_cases<S: Strategy>(
 /// Loops that get their input from `data.rs`.
 const DATA_LOOPS: [&str; 2] = ["copies", "homes"];
 /// Loops that get their input from `commands.rs`.
-const COMMAND_LOOPS: [&str; 5] = ["standby", "exposure", "logins", "pre-deploy", "job runs"];
+const COMMAND_LOOPS: [&str; 6] = ["standby", "exposure", "logins", "deploys", "pre-deploy", "job runs"];
 
 fn room() -> impl Strategy<Value = usize> {
     prop_oneof![Just(20_000usize), 3usize..12]

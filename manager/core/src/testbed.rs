@@ -31,6 +31,7 @@ use crate::service::pre_deploy::Steps;
 use crate::service::rebalance::Rebalancer;
 use crate::service::update::Update;
 use crate::service::{change, release};
+use crate::stack::finish::Deploys;
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
 use crate::task::enforcer::Enforcer;
 use crate::task::reaper::Reaper;
@@ -49,6 +50,7 @@ pub(crate) struct Loops {
     pub(crate) exposure: Exposure,
     pub(crate) logins: EndedLogins,
     pub(crate) enforcer: Enforcer,
+    pub(crate) deploys: Deploys,
     pub(crate) steps: Steps,
     pub(crate) orchestrator: Orchestrator,
     pub(crate) restart: Restart,
@@ -69,6 +71,7 @@ impl Loops {
             exposure: Exposure::restore(view),
             logins: EndedLogins::restore(view),
             enforcer: Enforcer::restore(view),
+            deploys: Deploys::restore(view),
             steps: Steps::restore(view),
             orchestrator: Orchestrator::restore(view),
             restart: Restart::restore(view),
@@ -92,6 +95,7 @@ impl Loops {
         f(&mut self.exposure);
         f(&mut self.logins);
         f(&mut self.enforcer);
+        f(&mut self.deploys);
         f(&mut self.steps);
         f(&mut self.orchestrator);
         f(&mut self.restart);

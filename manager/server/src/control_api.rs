@@ -17,9 +17,10 @@ mod middleware;
 mod network;
 mod node;
 mod rebalance;
-mod removal_record;
+mod released_stack;
 mod served_domains;
 mod service;
+mod stack;
 mod task;
 mod volume;
 mod why;
@@ -501,6 +502,10 @@ impl v1::control_server::Control for ControlApi {
         r: Request<v1::GetServiceHistoryRequest>,
     ) -> Answer<v1::GetServiceHistoryResponse> {
         answer(history::get(&self.view().await?, r.get_ref()))
+    }
+
+    async fn list_stacks(&self, r: Request<v1::ListStacksRequest>) -> Answer<v1::ListStacksResponse> {
+        answer(Ok(stack::list(&self.view().await?, r.get_ref())))
     }
 
     async fn logs(&self, r: Request<v1::LogsRequest>) -> Answer<LogStream> {

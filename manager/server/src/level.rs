@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::Denied;
-use swarm_manager_core::store::{Draft, Event, Object, View, records};
+use swarm_manager_core::store::{Change, Draft, Event, Object, View, records};
 use swarm_proto::level::{self, CURRENT, Kind, LAST_UNREPORTED, release};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::network::port_source;
 use swarm_types::node::{Node, Role};
 use swarm_types::service::Service;
+use swarm_types::stack;
 use swarm_types::time::Timestamp;
 use tonic::Status;
 
@@ -49,6 +50,13 @@ pub(crate) fn after_changes(draft: &Draft) -> u32 {
     let objects = draft.changes().iter().filter_map(|change| change.object());
     let rows = objects.flat_map(|object| level::added(None, &encode(&object)));
     rows.map(|row| row.level).max().unwrap_or(0).min(supported(draft))
+}
+
+/// True if nobody needs a warning that a draft raises the level: it records a deploy, as every first one does, in a cluster
+/// that began with such a release.
+pub(crate) fn is_expected(draft: &Draft) -> bool {
+    draft.changes().iter().any(|change| matches!(change, Change::PutStack(_)))
+        && draft.cluster().is_some_and(|cluster| cluster.founder_level >= stack::LEVEL)
 }
 
 /// Adds to a refusal the managers that have to be demoted before their upgrade: many refusals advise an upgrade. `needed`, the

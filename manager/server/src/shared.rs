@@ -155,13 +155,14 @@ impl Shared {
             }
             let level = self.state.level();
             crate::level::check_changes(&draft, level).map_err(|e| status::denied(&e))?;
+            let is_expected = crate::level::is_expected(&draft);
             let entry = author::entry(draft);
             let needed = swarm_proto::level::needed::<swarm_proto::v1::Transaction>(&entry);
             match self.propose(entry).await {
                 Ok(Ok(())) => {
                     // A concurrent command may have raised the level instead, and an older manager may hold it back.
                     let reached = needed.min(self.state.level());
-                    if reached > level {
+                    if reached > level && !is_expected {
                         crate::call::level_warning::record(reached);
                     }
                     return Ok(answer);

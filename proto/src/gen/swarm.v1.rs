@@ -1769,6 +1769,23 @@ pub struct Service {
     /// The same for the template of the previous spec.
     #[prost(uint64, tag = "1201")]
     pub previous_release_number: u64,
+    /// Services that still write to data which a deploy or rollback gave to another. Its release and its pre-deploy step
+    /// wait for them.
+    #[prost(message, repeated, tag = "1400")]
+    pub earlier_writers: ::prost::alloc::vec::Vec<EarlierWriter>,
+}
+/// A service that must have stopped writing before another one starts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EarlierWriter {
+    /// ID of the service, which may have been removed.
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// Name of the service.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Name of the volume, or path of the directory.
+    #[prost(string, tag = "3")]
+    pub place: ::prost::alloc::string::String,
 }
 /// State of the release of a service's current template.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3098,6 +3115,9 @@ pub struct Cluster {
     pub meta: ::core::option::Option<Meta>,
     #[prost(message, optional, tag = "3")]
     pub spec: ::core::option::Option<ClusterSpec>,
+    /// Feature level of the release that created the cluster. 0 for releases before 0.6.0.
+    #[prost(uint32, tag = "1400")]
+    pub founder_level: u32,
     /// Root certificate of the cluster.
     #[prost(string, tag = "4")]
     pub root_cert_pem: ::prost::alloc::string::String,
@@ -3499,6 +3519,10 @@ pub struct Network {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// True if its stack was removed or pruned. The managers delete it once its tasks have ended, unless a service uses it
+    /// again.
+    #[prost(bool, tag = "1400")]
+    pub is_removed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Subnet {
@@ -3718,7 +3742,7 @@ pub mod volume_move {
 /// An object of any kind.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Object {
-    #[prost(oneof = "object::Object", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "object::Object", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub object: ::core::option::Option<object::Object>,
 }
 /// Nested message and enum types in `Object`.
@@ -3739,7 +3763,234 @@ pub mod object {
         Data(super::DataObject),
         #[prost(message, tag = "7")]
         Volume(super::Volume),
+        /// Only in snapshots and backups. Use ListStacks.
+        #[prost(message, tag = "8")]
+        Stack(super::Stack),
     }
+}
+/// The record of a stack's deploys. Its services and other objects belong to it by their label.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Stack {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub meta: ::core::option::Option<Meta>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The last ten deploys and the last one that succeeded, the oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub deploys: ::prost::alloc::vec::Vec<Deploy>,
+    /// Absent after the deploy that created the stack.
+    #[prost(message, optional, tag = "5")]
+    pub return_point: ::core::option::Option<ReturnPoint>,
+}
+/// One deploy of a stack.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deploy {
+    /// Starts at 1. The services that it changes have it in the label `swarmd.stack.revision`.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub author: ::core::option::Option<Author>,
+    #[prost(uint64, tag = "3")]
+    pub started_at_ms: u64,
+    /// Time at which it got its state. 0 while it runs.
+    #[prost(uint64, tag = "4")]
+    pub ended_at_ms: u64,
+    /// Time of its last attempt. Tasks that ended earlier do not count against it.
+    #[prost(uint64, tag = "5")]
+    pub attempted_at_ms: u64,
+    /// Index of the last Raft log entry before that attempt.
+    #[prost(uint64, tag = "6")]
+    pub attempted_after: u64,
+    #[prost(enumeration = "deploy::State", tag = "7")]
+    pub state: i32,
+    /// Reason why it failed. Empty if it did not, or has succeeded since.
+    #[prost(string, tag = "8")]
+    pub cause: ::prost::alloc::string::String,
+    /// All services in its files.
+    #[prost(message, repeated, tag = "9")]
+    pub services: ::prost::alloc::vec::Vec<DeployedService>,
+    /// Objects that it removes.
+    #[prost(message, repeated, tag = "10")]
+    pub removals: ::prost::alloc::vec::Vec<Removal>,
+    /// Snapshots from before it, by volume name.
+    #[prost(btree_map = "string, message", tag = "11")]
+    pub snapshots: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DeploySnapshot,
+    >,
+}
+/// Nested message and enum types in `Deploy`.
+pub mod deploy {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// Some of its services have no result yet.
+        Running = 0,
+        /// All of its services have worked, and its removals are made.
+        Succeeded = 1,
+        /// A service has failed. Until the next deploy, it still succeeds if that service is repaired.
+        Failed = 2,
+        /// Another deploy began while it was running.
+        Superseded = 3,
+        /// A user rolled the stack back.
+        Undone = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Running => "RUNNING",
+                Self::Succeeded => "SUCCEEDED",
+                Self::Failed => "FAILED",
+                Self::Superseded => "SUPERSEDED",
+                Self::Undone => "UNDONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "RUNNING" => Some(Self::Running),
+                "SUCCEEDED" => Some(Self::Succeeded),
+                "FAILED" => Some(Self::Failed),
+                "SUPERSEDED" => Some(Self::Superseded),
+                "UNDONE" => Some(Self::Undone),
+                _ => None,
+            }
+        }
+    }
+}
+/// A service in a deploy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployedService {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Number of the version in GetServiceHistory that the deploy gave it, or left it with.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// Image of that version, without its digest.
+    #[prost(string, tag = "4")]
+    pub image: ::prost::alloc::string::String,
+    /// True if the deploy created or changed the service.
+    #[prost(bool, tag = "5")]
+    pub is_changed: bool,
+    /// True once its rollout has succeeded.
+    #[prost(bool, tag = "6")]
+    pub has_succeeded: bool,
+}
+/// An object that a deploy removes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Removal {
+    #[prost(enumeration = "removal::Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// False until the deploy has succeeded, if the object has to stay that long.
+    #[prost(bool, tag = "4")]
+    pub is_done: bool,
+}
+/// Nested message and enum types in `Removal`.
+pub mod removal {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Service = 0,
+        Secret = 1,
+        Config = 2,
+        Network = 3,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Service => "SERVICE",
+                Self::Secret => "SECRET",
+                Self::Config => "CONFIG",
+                Self::Network => "NETWORK",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SERVICE" => Some(Self::Service),
+                "SECRET" => Some(Self::Secret),
+                "CONFIG" => Some(Self::Config),
+                "NETWORK" => Some(Self::Network),
+                _ => None,
+            }
+        }
+    }
+}
+/// The state to which a rollback of a stack returns: the last one that worked before its last deploy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReturnPoint {
+    /// Number of the last deploy before it. 0 if another client created the stack.
+    #[prost(uint64, tag = "1")]
+    pub deploy: u64,
+    /// Services that it had, and that later deploys removed.
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<RemovedService>,
+    /// Number of the first later deploy that replaced tasks. 0 if none has.
+    #[prost(uint64, tag = "3")]
+    pub snapshots_before: u64,
+    /// Snapshots from before that deploy, by volume name.
+    #[prost(btree_map = "string, message", tag = "4")]
+    pub snapshots: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        DeploySnapshot,
+    >,
+}
+/// A service that a rollback creates again.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemovedService {
+    /// Number of the deploy that removed it.
+    #[prost(uint64, tag = "1")]
+    pub deploy: u64,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<ServiceSpec>,
+    /// Names of its networks, in the order of the spec.
+    #[prost(string, repeated, tag = "3")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in Service.
+    #[prost(bool, tag = "4")]
+    pub stack_scoped: bool,
+    /// As in Service.
+    #[prost(btree_map = "string, message", tag = "5")]
+    pub login_routes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        LoginRoute,
+    >,
 }
 /// The lease and standby copy of a volume.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6458,6 +6709,9 @@ pub struct ListDataRequest {
     /// Includes superseded versions.
     #[prost(bool, tag = "2")]
     pub all: bool,
+    /// Omits the configs `STACK.removed` that managers derive from the records of stacks for clients before 0.6.0.
+    #[prost(bool, tag = "1400")]
+    pub knows_stacks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListDataResponse {
@@ -7043,6 +7297,83 @@ pub struct ApplyRequest {
         ::prost::alloc::string::String,
         ServiceSafeguards,
     >,
+    /// Meaning of the changes for a stack. Set it only if ListStacks returns `keeps_deploys`.
+    #[prost(message, optional, tag = "1400")]
+    pub intent: ::core::option::Option<StackIntent>,
+}
+/// Makes the managers record a change of a stack, and finish it. The call fails with ABORTED if the stack has a later deploy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StackIntent {
+    /// Name of the stack.
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(enumeration = "stack_intent::Action", tag = "2")]
+    pub action: i32,
+    /// For DEPLOY, the next number, or the last one to repeat that deploy. For ROLL_BACK, the last one.
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+    /// For DEPLOY, the names of all services in the files.
+    #[prost(string, repeated, tag = "4")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `StackIntent`.
+pub mod stack_intent {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        /// If a pre-deploy step runs, removals wait until the deploy has succeeded. Those of networks always do.
+        Deploy = 0,
+        /// The managers add the creation of the services in the return point. Their results follow those of the changes.
+        RollBack = 1,
+        /// The managers delete the record, and the networks when their tasks have ended.
+        Remove = 2,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Deploy => "DEPLOY",
+                Self::RollBack => "ROLL_BACK",
+                Self::Remove => "REMOVE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DEPLOY" => Some(Self::Deploy),
+                "ROLL_BACK" => Some(Self::RollBack),
+                "REMOVE" => Some(Self::Remove),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStacksRequest {
+    /// Name of a stack. Empty lists all.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListStacksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub stacks: ::prost::alloc::vec::Vec<Stack>,
+    /// False until all managers can store the records.
+    #[prost(bool, tag = "2")]
+    pub keeps_deploys: bool,
 }
 /// The restrictions of a service that are not in its spec. See Service for the fields.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7916,7 +8247,8 @@ pub struct RollBackStackDataRequest {
     /// Name of the stack.
     #[prost(string, tag = "1")]
     pub stack: ::prost::alloc::string::String,
-    /// Number of the deploy to undo. The call fails with FAILED_PRECONDITION if the snapshots belong to another deploy.
+    /// Number of the deploy before which the snapshots were taken: the last one, or `ReturnPoint.snapshots_before`. The call
+    /// fails with FAILED_PRECONDITION for another.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
     /// Changes that undo the deploy, as in ApplyRequest.
@@ -7925,6 +8257,9 @@ pub struct RollBackStackDataRequest {
     /// Validates the rollback and reports how much data it would discard, without applying it.
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
+    /// As in ApplyRequest.
+    #[prost(message, optional, tag = "1400")]
+    pub intent: ::core::option::Option<StackIntent>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RollBackStackDataResponse {
@@ -8722,6 +9057,31 @@ pub mod control_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.Control", "GetServiceHistory"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the stacks that have a record of their deploys.
+        pub async fn list_stacks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListStacksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListStacksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListStacks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListStacks"));
             self.inner.unary(req, path, codec).await
         }
         /// Starts a run of a scheduled job. Fails with FAILED_PRECONDITION if the service has no schedule.
@@ -10294,6 +10654,14 @@ pub mod control_server {
             request: tonic::Request<super::GetServiceHistoryRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetServiceHistoryResponse>,
+            tonic::Status,
+        >;
+        /// Lists the stacks that have a record of their deploys.
+        async fn list_stacks(
+            &self,
+            request: tonic::Request<super::ListStacksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListStacksResponse>,
             tonic::Status,
         >;
         /// Starts a run of a scheduled job. Fails with FAILED_PRECONDITION if the service has no schedule.
@@ -11885,6 +12253,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetServiceHistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListStacks" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListStacksSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListStacksRequest>
+                    for ListStacksSvc<T> {
+                        type Response = super::ListStacksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListStacksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_stacks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStacksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -27538,7 +27951,7 @@ pub struct Requirement {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Key {
-    #[prost(oneof = "key::Key", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "key::Key", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub key: ::core::option::Option<key::Key>,
 }
 /// Nested message and enum types in `Key`.
@@ -27559,6 +27972,8 @@ pub mod key {
         Data(::prost::alloc::string::String),
         #[prost(string, tag = "7")]
         Volume(::prost::alloc::string::String),
+        #[prost(string, tag = "8")]
+        Stack(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -27566,7 +27981,7 @@ pub struct Change {
     /// Of `put_service`: number of the newest stored versions that stay, before those in it.
     #[prost(uint64, tag = "222")]
     pub kept_versions: u64,
-    #[prost(oneof = "change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub change: ::core::option::Option<change::Change>,
 }
 /// Nested message and enum types in `Change`.
@@ -27589,6 +28004,8 @@ pub mod change {
         PutData(super::DataObject),
         #[prost(message, tag = "8")]
         PutVolume(super::Volume),
+        #[prost(message, tag = "9")]
+        PutStack(super::Stack),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

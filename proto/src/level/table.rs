@@ -255,6 +255,13 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Task.release_number"),
     setting(7, "ClusterSpec.adoption"),
     harmless(7, "ClusterSpec.knows_level_7"),
+    setting(7, "Change.put_stack"),
+    setting(7, "Key.stack"),
+    setting(7, "Object.stack"),
+    // Without these, a warning is printed, a network stays, and only nodes order the writers of a volume.
+    harmless(7, "Cluster.founder_level"),
+    harmless(7, "Network.is_removed"),
+    harmless(7, "Service.earlier_writers"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

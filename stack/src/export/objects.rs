@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_types::container::{MountKind, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::id::NetworkId;
-use swarm_types::meta::{Labels, removal_record};
+use swarm_types::meta::Labels;
 use swarm_types::network::{NetworkDriver, NetworkSpec, SubnetSpec};
 use swarm_types::service::{DependencyCondition, Service};
+use swarm_types::stack::released::removal_record;
 use swarm_types::volume::backup::{BackupMethod, BackupPolicy, Keep};
 use swarm_types::volume::{LOCAL, VolumeSpec};
 

@@ -5,8 +5,9 @@ use std::fmt;
 
 use swarm_types::data::DataKind;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::stack::Stack;
 
-use super::rollback::{last_deploy, last_good, version_at};
+use super::rollback::return_point;
 use super::{Cluster, Plan, Step, is_of};
 use crate::specs::{External, StackSpec};
 
@@ -62,14 +63,21 @@ pub(super) fn leftovers<'a>(stack: &'a StackSpec, cluster: &'a Cluster) -> impl 
     })
 }
 
+/// Returns the steps that remove a stack, except for its volumes.
+pub fn removal(stack: &str, cluster: &Cluster) -> Vec<Step> {
+    let nothing = StackSpec { name: stack.to_owned(), ..StackSpec::default() };
+    [services(&nothing, cluster), other_leftovers(&nothing, cluster)].concat()
+}
+
 /// Returns the removals of services.
 pub(super) fn services(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
     leftovers(stack, cluster).map(|old| Step::RemoveService(Box::new(old.clone()))).collect()
 }
 
-/// Adds the removals of secrets, configs and networks to a plan that has the steps of the services. External objects stay even if
-/// they have the stack's label, which a user who is limited to it must give them.
-pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
+/// Returns the removals of secrets, configs and networks. External objects stay even if they have the stack's label, which a
+/// user who is limited to it must give them.
+fn other_leftovers(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
+    let mut steps = Vec::new();
     for old in cluster.data.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
         let name = &old.spec.annotations.name;
         let is_external = stack.external.iter().any(|external| {
@@ -78,7 +86,7 @@ pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         if !is_external
             && !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name)
         {
-            plan.steps.push(Step::RemoveData(old.kind, name.clone()));
+            steps.push(Step::RemoveData(old.kind, name.clone()));
         }
     }
     for old in cluster.networks.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
@@ -88,15 +96,26 @@ pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
                 || stack.external.contains(&External::Network(reference))
         });
         if !is_external && !stack.networks.iter().any(|new| new.annotations.name == *name) {
-            plan.steps.push(Step::RemoveNetwork(name.clone()));
+            steps.push(Step::RemoveNetwork(name.clone()));
         }
     }
+    steps
+}
+
+/// Adds those removals to a plan that has the steps of the services.
+pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
+    plan.steps.extend(other_leftovers(stack, cluster));
     let specs = cluster.services_of(&stack.name).flat_map(|service| rollback_specs(service, plan));
-    let good =
-        last_good(&stack.name, cluster, last_deploy(&stack.name, cluster) + u64::from(plan.is_new_deploy));
+    let good = return_point(&stack.name, cluster, plan.number);
     let undone = cluster.services_of(&stack.name).filter(|service| service.spec.revision() > good);
-    let versions = undone.filter_map(|service| Some(&version_at(service, good)?.spec));
-    let needed = specs.flatten().chain(versions).flat_map(|spec| needs(spec, cluster)).collect();
+    let versions = undone.filter_map(|service| Some(&service.version_at(good)?.spec));
+    let mut needed: BTreeSet<Needed> =
+        specs.flatten().chain(versions).flat_map(|spec| needs(spec, cluster)).collect();
+    for removed in cluster.record.iter().flat_map(Stack::removed_services).filter(|one| one.deploy > good) {
+        needed.extend(
+            needs(&removed.spec, cluster).chain(removed.networks.iter().cloned().map(Needed::Network)),
+        );
+    }
     spare(plan, &needed);
 }
 
@@ -108,7 +127,7 @@ fn rollback_specs<'a>(service: &'a Service, plan: &Plan) -> [Option<&'a ServiceS
         || service.is_paused()
         || service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
     let of_step = plan.steps.iter().find_map(|step| match step {
-        Step::RemoveService(old) if is_it(old) => Some([None, None]),
+        Step::RemoveService(old) if is_it(old) => Some([Some(&service.spec), None]),
         Step::UpdateService { old, .. } if is_it(old) => {
             Some([Some(&service.spec), service.rollback_spec().filter(|_| is_on_trial)])
         }

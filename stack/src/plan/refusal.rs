@@ -2,14 +2,14 @@
 
 use swarm_types::service::ServiceSpec;
 
-use super::{Cluster, Plan, Step, prune};
+use super::{Cluster, Plan, Step, prune, released};
 use crate::specs::StackSpec;
 
 /// Returns the reasons why a plan cannot be applied, each with its remedy.
 pub fn refusals(stack: &StackSpec, cluster: &Cluster, plan: &Plan) -> Vec<String> {
     let mut all: Vec<String> = plan.steps.iter().filter_map(other_mode).collect();
     let is_pruned = plan.steps.iter().any(|step| matches!(step, Step::RemoveService(_)));
-    if is_pruned && !plan.defers_removals() {
+    if is_pruned && !released::defers_removals(plan, cluster) {
         return all;
     }
     for old in prune::leftovers(stack, cluster) {

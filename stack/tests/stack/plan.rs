@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_stack::StackSpec;
-use swarm_stack::plan::removed::{self, RESTORED_LABEL, Record};
+use swarm_stack::plan::released::{self, RESTORED_LABEL, Record};
 use swarm_stack::plan::{
     Cluster, Difference, Needed, Plan, Return, Step, last_deploy, plan, refusals, way_back,
 };
@@ -334,7 +334,9 @@ fn what_the_files_have_no_more_goes_with_prune_alone() {
     let less = stack("services: {db: {image: db:1}}");
     assert!(plan(&less, &cluster, false).unwrap().steps.is_empty());
     let pruned = plan(&less, &cluster, true).unwrap();
-    assert_eq!(steps(&pruned), ["-shop_web", "-shop_key", "-shop_site", "-shop_front"]);
+    assert_eq!(steps(&pruned), ["-shop_web"], "a rollback needs the rest");
+    cluster.services.retain(|service| service.spec.annotations.name != "shop_web");
+    assert_eq!(steps(&plan(&less, &cluster, true).unwrap()), ["-shop_key", "-shop_site", "-shop_front"]);
 }
 
 #[test]
@@ -410,7 +412,7 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     deploy(&mut cluster, &shop(SHOP));
     let less = "services: {db: {image: db:1}}";
     let mut pruned = plan(&shop(less), &cluster, true).unwrap();
-    let record = removed::keep(&mut pruned, "shop", &cluster, &Default::default());
+    let record = released::keep(&mut pruned, "shop", &cluster, &Default::default());
     // The secret, the config and the network of the service are kept, because it could not be restored without them.
     assert_eq!(steps(&pruned), ["-shop_web"]);
     let Record::Written(kept) = record else { panic!("{record:?}") };
@@ -418,14 +420,14 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     let used: BTreeSet<Needed> = pruned.kept.into_iter().collect();
     cluster.services.retain(|service| service.spec.annotations.name != "shop_web");
     let mut spec = DataSpec::default();
-    spec.annotations.name = removed::name("shop");
+    spec.annotations.name = released::name("shop");
     for (label, value) in [("com.docker.stack.namespace", "shop"), ("swarmd.stack.revision", "2")] {
         spec.annotations.labels.insert(label.into(), value.into());
     }
     put_data(&mut cluster, DataKind::Config, &spec, 1);
     let next = |text: &str, cluster: &Cluster| {
         let mut next = plan(&shop(text), cluster, true).unwrap();
-        let record = removed::keep(&mut next, "shop", cluster, &used);
+        let record = released::keep(&mut next, "shop", cluster, &used);
         (steps(&next), record)
     };
     assert!(matches!(next(less, &cluster), (steps, Record::Unchanged) if steps.is_empty()));
@@ -433,17 +435,19 @@ fn what_a_deploy_removes_is_kept_until_the_next_change() {
     assert!(matches!(record, Record::Removed));
     assert_eq!(then[1..], ["-shop_key", "-shop_site", "-shop_front"]);
     // Only the removals of this deploy can be undone, and only once.
-    let found = removed::find("shop", &cluster).unwrap();
+    let found = released::find("shop", &cluster).unwrap();
     assert!(way_back("shop", &cluster, last_deploy("shop", &cluster) - 1).unwrap().is_empty());
     let mut undone = found.clone();
     undone.spec.annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
-    assert_eq!(removed::to_restore(&undone), None);
+    assert_eq!(released::to_restore(&undone), None);
 }
 
 #[test]
 fn a_prune_keeps_external_objects_that_have_the_label_of_the_stack() {
     let (mut cluster, first) = (Cluster::default(), shop(SHOP));
     deploy(&mut cluster, &first);
+    // A rollback of the prune would need the secret and the network of `web`.
+    cluster.services.retain(|service| service.spec.annotations.name != "shop_web");
     let name = &first.name;
     let removals = |services: &str, is_declared: bool| {
         let declared = format!(
@@ -486,11 +490,13 @@ fn a_prune_keeps_the_certificate_of_a_removed_service() {
     let db = cluster.services.iter_mut().find(|service| service.spec.annotations.name == "shop_db").unwrap();
     db.spec.certificates.insert("db.example".into(), "shop_key".into());
     cluster.services.retain(|service| service.spec.annotations.name == "shop_db");
-    let mut pruned = plan(&shop("services: {other: {image: db:1}}"), &cluster, true).unwrap();
-    let removes_key = |plan: &Plan| steps(plan).iter().any(|step| step == "-shop_key");
-    assert!(removes_key(&pruned));
-    removed::keep(&mut pruned, "shop", &cluster, &BTreeSet::new());
-    assert!(!removes_key(&pruned));
+    let removes_key = |cluster: &Cluster| {
+        steps(&plan(&shop("services: {other: {image: db:1}}"), cluster, true).unwrap())
+            .contains(&"-shop_key".to_owned())
+    };
+    assert!(!removes_key(&cluster));
+    cluster.services[0].spec.certificates.clear();
+    assert!(removes_key(&cluster));
 }
 
 #[test]

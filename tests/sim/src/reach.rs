@@ -41,7 +41,7 @@ impl Suite {
             | "one_node_per_standby_volume"
             | "planned_work_loses_nothing"
             | "stale_copy_waits" => Some(Suite::Data),
-            "pre-deploy" | "step_comes_first" => Some(Suite::PreDeploy),
+            "deploys" | "pre-deploy" | "step_comes_first" => Some(Suite::PreDeploy),
             "job runs" => Some(Suite::Schedule),
             _ => Some(Suite::Seeds),
         }

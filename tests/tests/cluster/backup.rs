@@ -117,7 +117,7 @@ async fn a_lost_cluster_is_restored_elsewhere_and_the_containers_of_its_worker_g
     let mut control = cluster.host("new").control();
     let now = control.get_join_tokens(v1::GetJoinTokensRequest {}).await.unwrap().into_inner();
     assert_eq!((now.worker, now.manager), (tokens.worker, tokens.manager));
-    let request = v1::ListDataRequest { kind: v1::DataKind::Secret.into(), all: false };
+    let request = v1::ListDataRequest { kind: v1::DataKind::Secret.into(), all: false, knows_stacks: true };
     assert_eq!(control.list_data(request).await.unwrap().into_inner().data.len(), 1);
     let mut after = cluster.host("w1").running_tasks();
     after.sort();

@@ -508,7 +508,7 @@ async fn managers_write_and_read_the_record_of_pruned_services() {
     assert_eq!(has(admin.get_data(read()).await.unwrap().into_inner()), [true, true, false]);
     assert_eq!(has(viewer.get_data(read()).await.unwrap().into_inner()), [true, false, false]);
 
-    let put_labels = [(swarm_types::meta::RESTORED_LABEL.into(), "true".into())].into();
+    let put_labels = [(swarm_types::stack::released::RESTORED_LABEL.into(), "true".into())].into();
     admin
         .apply(apply(vec![lossy(), Change::UpdateData(v1::UpdateDataRequest { put_labels, ..update })]))
         .await

@@ -3,6 +3,7 @@
 mod adopted;
 mod export;
 mod file;
+mod history;
 mod repair;
 mod rotation;
 mod size;
@@ -117,7 +118,10 @@ impl<'a> Stack<'a> {
         let mut all: Vec<_> =
             networks.into_iter().map(|one| (one.id, one.spec.unwrap().annotations)).collect();
         for kind in [v1::DataKind::Secret, v1::DataKind::Config] {
-            let list = control.list_data(v1::ListDataRequest { kind: kind.into(), all: true }).await.unwrap();
+            let list = control
+                .list_data(v1::ListDataRequest { kind: kind.into(), all: true, knows_stacks: true })
+                .await
+                .unwrap();
             let data = list.into_inner().data.into_iter().filter_map(|entry| entry.object);
             all.extend(data.map(|one| (one.id, one.spec.unwrap().annotations)));
         }

@@ -6,6 +6,7 @@ mod data;
 mod every_setting;
 mod held;
 mod level;
+mod stacks;
 mod trial;
 
 use std::collections::BTreeSet;

@@ -68,6 +68,7 @@ test("a stack of the command line is edited, unless another deploy came first", 
   await page.goto(await ui.link("/services"));
   await page.getByRole("link", { name: "wiki", exact: true }).click();
   await expect(page.locator("a.row .name")).toHaveText(["app", "cache"]);
+  await expect(page.getByRole("group", { name: "Last deploy" })).toContainText("Deploy 1 has succeeded");
   await screenshots(page, "stack");
   expect(requests.join()).not.toMatch(/editor|terminal/);
   await page.getByRole("link", { name: "File" }).click();

@@ -119,7 +119,7 @@ fn with_safeguards(change: Change, name: &str, saved: &v1::Service) -> Option<v1
     Some(v1::ApplyRequest {
         changes: vec![v1::ClusterChange { change: Some(change) }],
         safeguards: [(name.to_owned(), safeguards(saved)?)].into(),
-        dry_run: false,
+        ..v1::ApplyRequest::default()
     })
 }
 

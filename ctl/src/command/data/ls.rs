@@ -48,7 +48,8 @@ const CONFIGS: &[Column] = &[
 
 pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome {
     let filters = Filters::from_flags(&args.filter, LIST)?;
-    let request = ListDataRequest { kind: v1::DataKind::from(kind).into(), all: args.all };
+    let request =
+        ListDataRequest { kind: v1::DataKind::from(kind).into(), all: args.all, knows_stacks: true };
     let entries = client.control().list_data(request).await?.into_inner().data;
     output::text(&listing(kind, entries, &filters, crate::system::now())?.render(&args.format)?);
     Ok(())

@@ -62,7 +62,10 @@ async fn name_versions_of<'a>(
     let differences: Vec<&mut Difference> = differences.into_iter().filter(is_of_data).collect();
     let mut versions = Vec::new();
     for kind in [DataKind::Secret, DataKind::Config].into_iter().filter(|_| !differences.is_empty()) {
-        let listed = client.control().list_data(ListDataRequest { kind: kind.into(), all: true }).await;
+        let listed = client
+            .control()
+            .list_data(ListDataRequest { kind: kind.into(), all: true, knows_stacks: true })
+            .await;
         let entries = listed.map(|answer| answer.into_inner().data).unwrap_or_default();
         let objects = entries.into_iter().filter_map(|entry| DataObject::try_from(entry.object?).ok());
         let objects: Vec<DataObject> = objects.collect();

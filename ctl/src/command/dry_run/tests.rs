@@ -47,7 +47,8 @@ struct Manager {
 impl Manager {
     fn answer(&self, method: &str, request: &[u8]) -> Result<Vec<u8>, Code> {
         match method {
-            "ListNetworks" | "ListVolumes" | "ListData" | "ListTasks" | "GetServiceHistory" => Ok(Vec::new()),
+            "ListNetworks" | "ListVolumes" | "ListData" | "ListTasks" | "GetServiceHistory"
+            | "ListStacks" => Ok(Vec::new()),
             "ListServices" => Ok(v1::ListServicesResponse { services: vec![entry(&web())] }.encode_to_vec()),
             "GetService" => {
                 let name = v1::GetServiceRequest::decode(request).unwrap().reference;

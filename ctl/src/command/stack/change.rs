@@ -3,14 +3,15 @@
 use swarm_proto::v1::{
     ApplyRequest, ApplyResponse, ClusterChange, CreateDataRequest, CreateNetworkRequest,
     CreateServiceRequest, CreateVolumeRequest, DataKind as WireKind, RemoveDataRequest, RemoveNetworkRequest,
-    RemoveServiceRequest, ServiceSpec, UpdateDataRequest, UpdateServiceRequest, cluster_change::Change,
+    RemoveServiceRequest, ServiceSpec, StackIntent, UpdateDataRequest, UpdateServiceRequest,
+    cluster_change::Change, stack_intent::Action,
 };
 use swarm_stack::StackService;
 use swarm_stack::plan::{Difference, Step};
 
 use crate::client::Client;
 use crate::error::Outcome;
-use crate::output::difference;
+use crate::output::{self, difference};
 
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
 pub(in crate::command) async fn apply(
@@ -18,12 +19,23 @@ pub(in crate::command) async fn apply(
     changes: Vec<Change>,
     dry_run: bool,
 ) -> Outcome<ApplyResponse> {
+    submit(client, ApplyRequest { dry_run, ..request(changes, None) }).await
+}
+
+pub(super) async fn submit(client: &Client, request: ApplyRequest) -> Outcome<ApplyResponse> {
+    Ok(client.control().apply(request).await?.into_inner())
+}
+
+pub(super) fn request(
+    changes: impl IntoIterator<Item = Change>,
+    intent: Option<StackIntent>,
+) -> ApplyRequest {
     let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
-    Ok(client
-        .control()
-        .apply(ApplyRequest { changes, dry_run, ..ApplyRequest::default() })
-        .await?
-        .into_inner())
+    ApplyRequest { changes, intent, ..ApplyRequest::default() }
+}
+
+pub(super) fn intent(stack: &str, action: Action, number: u64) -> StackIntent {
+    StackIntent { stack: stack.to_owned(), action: action.into(), number, services: Vec::new() }
 }
 
 pub(super) fn wire(step: &Step) -> Change {
@@ -78,8 +90,14 @@ pub(super) fn with_names(service: &StackService) -> ServiceSpec {
     spec
 }
 
+/// Prints that a step is being made.
+pub(super) fn print(step: &Step) {
+    let (verb, what) = words(step);
+    output::line(&format!("{verb} {what}"));
+}
+
 /// Returns the verb and the object of a step, such as `Creating` and `network back`.
-pub(super) fn words(step: &Step) -> (&'static str, String) {
+fn words(step: &Step) -> (&'static str, String) {
     match step {
         Step::CreateNetwork(spec) => ("Creating", format!("network {}", spec.annotations.name)),
         Step::CreateVolume(spec) => ("Creating", format!("volume {}", spec.annotations.name)),

@@ -19,6 +19,7 @@ use swarm_types::task::policy::RestartCondition;
 use swarm_types::volume::Volume;
 use tonic::Code;
 
+use super::record;
 use crate::client::Client;
 use crate::command::swarm::settings;
 use crate::error::{Failure, Outcome};
@@ -27,7 +28,7 @@ use crate::progress::settled;
 pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {
     let (mut a, mut b, mut c, mut d, mut e) =
         (client.control(), client.control(), client.control(), client.control(), client.control());
-    let list = |kind: WireKind| ListDataRequest { kind: kind.into(), all: false };
+    let list = |kind: WireKind| ListDataRequest { kind: kind.into(), all: false, knows_stacks: true };
     let (networks, volumes, secrets, configs, services) = tokio::try_join!(
         a.list_networks(ListNetworksRequest {}),
         b.list_volumes(ListVolumesRequest {}),
@@ -53,13 +54,24 @@ pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {
     Ok(cluster)
 }
 
-/// Reads the cluster like [`read`], and what has become of the last deploy of a stack. Also returns its services that are
+/// Reads the cluster like [`read`], with the record of a stack.
+pub(super) async fn read_stack(stack: &str, client: &Client) -> Outcome<Cluster> {
+    let (cluster, records) = tokio::try_join!(read(client), record::list(stack, client))?;
+    let keeps_deploys = records.is_some();
+    Ok(Cluster {
+        record: records.into_iter().flatten().find(|record| record.name == stack),
+        keeps_deploys,
+        ..cluster
+    })
+}
+
+/// Reads the cluster like [`read_stack`], and what has become of the last deploy of a stack. Also returns its services that are
 /// [`settled`].
 pub(super) async fn read_with_results(
     stack: &str,
     client: &Client,
 ) -> Outcome<(Cluster, BTreeSet<ServiceId>)> {
-    let mut cluster = read(client).await?;
+    let mut cluster = read_stack(stack, client).await?;
     let is_own = |service: &Service| is_of(&service.spec.annotations.labels, stack);
     let settled =
         settled(client, &Vec::from_iter(cluster.services.iter().filter(|service| is_own(service)))).await;

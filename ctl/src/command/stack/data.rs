@@ -1,10 +1,8 @@
-//! The data of `stack rollback --data`: volumes return to their snapshots from before the last deploy.
+//! The data of `stack rollback --data`: volumes return to the snapshots of its return point.
 
 use std::io::IsTerminal;
 
-use swarm_proto::v1::{
-    AppliedChange, ClusterChange, RollBackStackDataRequest, RolledBackVolume, cluster_change::Change,
-};
+use swarm_proto::v1::{AppliedChange, ApplyRequest, RollBackStackDataRequest, RolledBackVolume};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 
@@ -14,10 +12,10 @@ use crate::command::volume::backup::{in_snapshot, way_back_together};
 use crate::error::{Failure, Outcome};
 use crate::output::{self, human};
 
-/// Returns the request that undoes the deploy with this number by these changes.
-pub(super) fn request(stack: &str, revision: u64, changes: &[Change]) -> RollBackStackDataRequest {
-    let changes = changes.iter().map(|change| ClusterChange { change: Some(change.clone()) }).collect();
-    RollBackStackDataRequest { stack: stack.to_owned(), revision, changes, dry_run: false }
+/// Returns the request that makes these changes, and restores the snapshots from before the deploy with this number.
+pub(super) fn request(stack: &str, revision: u64, changes: &ApplyRequest) -> RollBackStackDataRequest {
+    let ApplyRequest { changes, intent, .. } = changes.clone();
+    RollBackStackDataRequest { stack: stack.to_owned(), revision, changes, intent, dry_run: false }
 }
 
 /// Returns the number of the deploy whose rollback has not ended. Its services are rolled back already.
@@ -26,10 +24,14 @@ pub(super) fn unfinished(stack: &str, volumes: &[Volume]) -> Option<u64> {
     snapshots.find(|one| one.stack == stack && one.restoring.is_some()).map(|one| one.revision)
 }
 
-/// Prints how much was written since the snapshots, and the warnings. Fails if the rollback would be refused.
+/// Prints the time of the snapshots, how much was written since, and the warnings. Fails if the rollback would be refused.
 pub(super) async fn preview(client: &Client, request: &RollBackStackDataRequest) -> Outcome {
     let request = RollBackStackDataRequest { dry_run: true, ..request.clone() };
-    let answer = client.control().roll_back_stack_data(request).await?.into_inner();
+    let answer = client.control().roll_back_stack_data(request.clone()).await?.into_inner();
+    if let Some(oldest) = answer.volumes.iter().map(|volume| Timestamp(volume.taken_at_ms)).min() {
+        let (number, age) = (request.revision, human::ago(oldest, crate::system::now()).to_lowercase());
+        output::note(&format!("Services and data return to their state before deploy {number}, {age}"));
+    }
     answer.volumes.iter().for_each(|volume| output::note(&written(volume)));
     output::warnings(&answer.applied.unwrap_or_default().warnings);
     Ok(())

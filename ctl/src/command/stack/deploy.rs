@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use swarm_proto::v1::ApplyRequest;
 use swarm_stack::StackSpec;
 use swarm_stack::plan::{Plan, Step};
 use swarm_types::domain::Domain;
 use swarm_types::service::ServiceSpec;
+use swarm_types::stack::Removal;
 use swarm_types::time::Clock;
 
 use super::files::FileFlags;
 use super::images::Resolve;
-use super::prepare::{Prepared, prepare};
-use super::{change, deferred, removal};
+use super::prepare::{Finisher, Prepared, prepare};
+use super::{change, prune};
 use crate::client::{Client, UPDATE_TRIES};
 use crate::command::service::registry_login;
 use crate::command::volume::{anonymous, schedule};
@@ -23,9 +25,9 @@ use crate::system::SystemClock;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Changes are applied atomically. The command waits until all services run, and fails if one does not; the\n\
-             stack stays deployed. Unchanged services are not restarted, but must be running too: a paused update is resumed,\n\
-             and a failed job runs again.\n\
+    after_help = "The managers accept all changes or none, and finish the deploy even if this command is interrupted. It waits\n\
+             until all services run, and fails if one does not; the stack stays deployed. Unchanged services are not restarted,\n\
+             but must be running too: a paused update is resumed, and a failed job runs again.\n\
              \n\
              Examples:\n\
              \x20 swarmctl stack deploy -c compose.yaml shop\n\
@@ -79,8 +81,11 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
             // Another client has changed the cluster at the same time. Compares again, because the changes may be
             // different now.
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
+            // The managers have made a removal of the last deploy or `stack rm` in between.
+            Err(Failure::NotFound(_)) if tries == 1 && matches!(prepared.finisher, Finisher::Managers(_)) => {
+            }
             Err(failure) => return Err(failure),
-            Ok(mut services) => {
+            Ok(Begun { mut services, waiting }) => {
                 if !args.dry_run {
                     warn_of_backups(stack, client).await;
                 }
@@ -101,10 +106,11 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                     output::warnings(&network::unanswered::of_services(client, &followed).await);
                     anonymous::print(client, |name| followed.contains(name)).await;
                 }
-                if !args.dry_run && !deferred::remove(client, &prepared, &args.wait).await? {
-                    return Ok(());
-                }
-                return prune(args, &prepared.plan, client).await;
+                return if args.dry_run {
+                    Ok(())
+                } else {
+                    prune::finish(&args.stack, &prepared, &waiting, &args.wait, client).await
+                };
             }
         }
     }
@@ -120,11 +126,9 @@ async fn warn_of_backups(stack: &StackSpec, client: &Client) {
     }
 }
 
-fn print_steps(stack: &str, steps: &[&Step], Prepared { plan, warnings, .. }: &Prepared) {
-    for step in steps {
-        let (verb, what) = change::words(step);
-        output::line(&format!("{verb} {what}"));
-    }
+fn print_steps(stack: &str, prepared: &Prepared, waiting: &[Removal]) {
+    let Prepared { plan, warnings, .. } = prepared;
+    prepared.steps().filter(|step| !prune::is_later(step, waiting)).for_each(change::print);
     match (plan.steps.is_empty(), warnings.kept.is_empty()) {
         (true, true) => output::line(&format!("Stack {stack} is up to date")),
         (true, false) => output::line(&format!("Stack {stack} is unchanged, and its images may be outdated")),
@@ -134,8 +138,16 @@ fn print_steps(stack: &str, steps: &[&Step], Prepared { plan, warnings, .. }: &P
     }
 }
 
-/// Applies the changes. Returns the services to wait for.
-async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<Followed>> {
+/// A deploy after its transaction.
+#[derive(Default)]
+struct Begun {
+    services: Vec<Followed>,
+    /// Removals that the managers make when it has succeeded.
+    waiting: Vec<Removal>,
+}
+
+/// Applies the changes.
+async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begun> {
     let plan = &prepared.plan;
     if !prepared.refusals.is_empty() {
         return Err(Failure::Refused(prepared.refusals.join("\n")));
@@ -146,18 +158,10 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
             "{kept}\nNo service was changed. Try again, or use --resolve-image changed."
         )));
     }
-    // Networks are removed later, when their tasks have stopped.
-    let mut steps: Vec<&Step> =
-        plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_))).collect();
-    let defers = plan.defers_removals();
-    steps.retain(|step| !(defers && step.is_removal()));
-    let record = prepared.record.clone().filter(|_| !defers);
-    // The record comes last, so that it never lists a removal that has not happened.
-    let changes =
-        || -> Vec<_> { steps.iter().map(|step| change::wire(step)).chain(record.clone()).collect() };
-    let answer = match steps.is_empty() {
-        true => Default::default(),
-        false => change::apply(client, changes(), args.dry_run).await?,
+    let request = prepared.request();
+    let answer = match request.clone() {
+        Some(request) => change::submit(client, ApplyRequest { dry_run: args.dry_run, ..request }).await?,
+        None => Default::default(),
     };
     prepared.warnings.print();
     client.warnings.print(&answer.warnings);
@@ -167,22 +171,26 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
             output::text(&in_detail(plan));
         }
         plan.steps.iter().for_each(change::send);
-        if !steps.is_empty() {
-            dry_run::append(client, vec![dry_run::apply(changes())], &args.format).await?;
+        if let Some(request) = request {
+            dry_run::append(client, vec![dry_run::of_request(request)], &args.format).await?;
         }
-        if defers {
-            let mut opened = super::diff::access_warnings(plan, client).await;
+        if plan.steps.iter().any(Step::is_removal) {
+            // Removals after the transaction may open more.
+            let mut opened = super::diff::access_warnings(prepared, client).await;
             opened.retain(|warning| !answer.access_warnings.contains(warning));
             output::warnings(&opened);
+        }
+        if matches!(&prepared.finisher, Finisher::Client(own) if own.defers) {
             output::note("Note: the removals follow the pre-deploy steps, and their tasks are not shown");
         }
-        return Ok(Vec::new());
+        return Ok(Begun::default());
     }
     output::message::send("applied", &true.into());
+    let waiting = prune::waiting(&args.stack, prepared, client).await?;
     if !args.wait.quiet {
-        print_steps(&args.stack, &steps, prepared);
+        print_steps(&args.stack, prepared, &waiting);
     }
-    let follow = |(step, id): (&&Step, String)| {
+    let follow = |(step, id): (&Step, String)| {
         let (spec, wait) = match step {
             Step::CreateService(service) => (&service.spec, Wait { is_new: true, ..Wait::default() }),
             Step::UpdateService { old, new, .. } | Step::RetryService { old, new } => {
@@ -193,13 +201,13 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Vec<
         Some(followed(id, spec, Wait { is_undone_with_stack: spec.revision() > 1, ..wait }))
     };
     let ids = answer.changes.into_iter().map(|applied| applied.id);
-    let changed = steps.iter().zip(ids).filter_map(follow);
+    let changed = prepared.steps().zip(ids).filter_map(follow);
     let now = SystemClock.now();
     let unchanged = prepared
         .unchanged
         .iter()
         .map(|service| followed(service.id.to_string(), &service.spec, Wait::unchanged(service, now)));
-    Ok(changed.chain(unchanged).collect())
+    Ok(Begun { services: changed.chain(unchanged).collect(), waiting })
 }
 
 /// Returns the names of the services that have been created, or got other domains.
@@ -226,18 +234,6 @@ fn old_domains(plan: &Plan) -> Vec<Domain> {
 fn followed(id: String, spec: &ServiceSpec, wait: Wait) -> Followed {
     let depends_on = spec.depends_on.iter().map(|dependency| dependency.service.clone()).collect();
     Followed { id, name: spec.annotations.name.clone(), depends_on, wait }
-}
-
-async fn prune(args: &Args, plan: &Plan, client: &Client) -> Outcome {
-    let networks = plan.steps.iter().filter_map(|step| match step {
-        Step::RemoveNetwork(name) => Some(name.clone()),
-        _ => None,
-    });
-    let networks: Vec<String> = networks.collect();
-    match networks.is_empty() || args.dry_run {
-        true => Ok(()),
-        false => removal::networks(client, &args.stack, networks, &args.wait).await,
-    }
 }
 
 /// Returns all changes of a plan with their differences.

@@ -1,13 +1,13 @@
 //! `swarmctl stack diff`: shows the changes that a deploy would make.
 
 use swarm_stack::StackSpec;
-use swarm_stack::plan::{Plan, Step};
+use swarm_stack::plan::Step;
 
 use super::change;
 use super::deploy::in_detail;
 use super::files::FileFlags;
 use super::images::Resolve;
-use super::prepare::prepare;
+use super::prepare::{Prepared, prepare};
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::output;
@@ -44,7 +44,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     output::text(&in_detail(&prepared.plan));
     output::warnings(&prepared.warnings.kept);
     output::warnings(&prepared.refusals);
-    output::warnings(&access_warnings(&prepared.plan, client).await);
+    output::warnings(&access_warnings(&prepared, client).await);
     let differs = prepared.plan.steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));
     match args.exit_code && differs {
         true => Err(Failure::Exit(1)),
@@ -54,9 +54,9 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
 
 /// Returns the ports and domains that would admit more clients. Only the managers can compute that: there are none for a viewer,
 /// and for a deploy that they would refuse.
-pub(super) async fn access_warnings(plan: &Plan, client: &Client) -> Vec<String> {
-    // A deploy removes networks later, when their tasks have stopped.
-    let steps = plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
+pub(super) async fn access_warnings(prepared: &Prepared, client: &Client) -> Vec<String> {
+    // Networks have no effect on them, and their removal would be refused while tasks use them.
+    let steps = prepared.plan.steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
     let changes: Vec<_> = steps.map(change::wire).collect();
     if changes.is_empty() {
         return Vec::new();

@@ -41,7 +41,10 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
-    let mut cluster = cluster::read(client).await?;
+    let mut cluster = match &args.name {
+        Some(stack) => cluster::read_stack(stack, client).await?,
+        None => cluster::read(client).await?,
+    };
     cluster.is_limited = client.is_limited();
     let Export { text, warnings } = export(args.name.as_deref(), &cluster, client.is_viewer())?;
     let text = match args.format.as_str() {

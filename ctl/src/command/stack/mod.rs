@@ -4,16 +4,18 @@ pub(super) mod change;
 pub(super) mod cluster;
 mod config;
 mod data;
-mod deferred;
 mod deploy;
 mod diff;
 pub(super) mod export;
 mod files;
+mod history;
 mod images;
 mod ls;
 mod member;
 mod prepare;
+mod prune;
 mod record;
+mod released;
 mod removal;
 mod rm;
 mod rollback;
@@ -45,6 +47,8 @@ pub(crate) enum StackCommand {
     Ps(member::PsArgs),
     /// Show the logs of a stack
     Logs(member::LogsArgs),
+    /// List the deploys of a stack
+    History(history::Args),
     /// Undo the last deploy of a stack
     Rollback(rollback::Args),
     /// Remove stacks, and wait until their services and networks are gone; volumes are kept
@@ -72,6 +76,7 @@ pub(crate) async fn run(command: StackCommand, globals: &Globals) -> Outcome {
         (StackCommand::Services(args), _) => member::services(args, &client).await,
         (StackCommand::Ps(args), _) => member::ps(args, &client).await,
         (StackCommand::Logs(args), _) => member::logs(&args, &client).await,
+        (StackCommand::History(args), _) => history::run(&args, &client).await,
         (StackCommand::Rollback(args), _) => Box::pin(rollback::run(&args, &client)).await,
         (StackCommand::Rm(args), _) => rm::run(&args, &client).await,
         (StackCommand::Config(_) | StackCommand::Deploy(_) | StackCommand::Diff(_), _) => Ok(()),

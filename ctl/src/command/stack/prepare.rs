@@ -2,17 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use swarm_proto::v1::{DataKind as WireKind, UpdateDataRequest, cluster_change::Change};
+use swarm_proto::v1::stack_intent::Action;
+use swarm_proto::v1::{
+    ApplyRequest, DataKind as WireKind, StackIntent, UpdateDataRequest, cluster_change::Change,
+};
 use swarm_stack::StackSpec;
 use swarm_stack::export::{self, NO_VERSION};
-use swarm_stack::plan::removed::{self, Record};
+use swarm_stack::plan::released::{Record, find as find_config, keep};
 use swarm_stack::plan::{Cluster, Plan, Step, plan, refusals};
 use swarm_types::data::DataKind;
 use swarm_types::id::ServiceId;
 use swarm_types::service::Service;
 
 use super::images::{self, Resolve};
-use super::{change, cluster, record};
+use super::released::{self, Unrecorded};
+use super::{change, cluster};
 use crate::client::Client;
 use crate::error::{Failure, Outcome};
 use crate::level;
@@ -24,11 +28,34 @@ pub(super) struct Prepared {
     pub(super) unchanged: Vec<Service>,
     /// Services that ran completely when the plan was made.
     pub(super) settled: BTreeSet<ServiceId>,
-    /// Stores what the plan removes, so that a rollback can restore it.
-    pub(super) record: Option<Change>,
+    pub(super) finisher: Finisher,
     pub(super) warnings: images::Warnings,
     /// Reasons why the plan cannot be applied.
     pub(super) refusals: Vec<String>,
+}
+
+/// The party that finishes a deploy.
+pub(super) enum Finisher {
+    Managers(StackIntent),
+    Client(Unrecorded),
+}
+
+impl Prepared {
+    /// Returns the steps of the deploy's transaction.
+    pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
+        let is_later = |step| matches!(&self.finisher, Finisher::Client(own) if own.is_later(step));
+        self.plan.steps.iter().filter(move |step| !is_later(step))
+    }
+
+    /// Returns the transaction; none if the deploy changes nothing.
+    pub(super) fn request(&self) -> Option<ApplyRequest> {
+        let changes = self.steps().map(change::wire);
+        let request = match &self.finisher {
+            Finisher::Managers(intent) => change::request(changes, Some(intent.clone())),
+            Finisher::Client(own) => change::request(changes.chain(own.last_change()), None),
+        };
+        (self.steps().next().is_some() || self.plan.is_new_deploy).then_some(request)
+    }
 }
 
 pub(super) async fn prepare(
@@ -48,18 +75,27 @@ pub(super) async fn prepare(
     let (mut plan, mut removed) = plan_with_record(&stack, &cluster, prune)?;
     // A rollback may still need what the plan removes. The histories cost a call for each service, so they are read only now.
     let removes = |step: &Step| matches!(step, Step::RemoveData(..) | Step::RemoveNetwork(_));
-    if matches!(removed, Record::Removed) || plan.steps.iter().any(removes) {
+    if !matches!(removed, Record::Unchanged) && find_config(&stack.name, &cluster).is_some()
+        || plan.steps.iter().any(removes)
+    {
         cluster::add_versions(&stack.name, &mut cluster, client).await?;
         (plan, removed) = plan_with_record(&stack, &cluster, prune)?;
     }
     let refusals = refusals(&stack, &cluster, &plan);
-    let record = record::change(&removed, &stack.name, &cluster).unwrap_or_else(|why| {
-        plan.notes.push(why);
-        None
-    });
+    let finisher = match cluster.keeps_deploys {
+        true => {
+            let services =
+                stack.services.iter().map(|service| service.spec.annotations.name.clone()).collect();
+            Finisher::Managers(StackIntent {
+                services,
+                ..change::intent(&stack.name, Action::Deploy, plan.number)
+            })
+        }
+        false => Finisher::Client(Unrecorded::new(&removed, &stack.name, &mut plan, &cluster)),
+    };
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
-    Ok(Prepared { plan, unchanged, settled, record, warnings, refusals })
+    Ok(Prepared { plan, unchanged, settled, finisher, warnings, refusals })
 }
 
 /// Fails unless the stack has this version. The managers refuse the changes of services that change after this check, and the
@@ -76,7 +112,7 @@ fn check_version(stack: &str, version: &str, cluster: &Cluster) -> Outcome {
 
 fn plan_with_record(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Outcome<(Plan, Record)> {
     let mut plan = plan(stack, cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
-    let record = removed::keep(&mut plan, &stack.name, cluster, &record::needs(&stack.name, cluster));
+    let record = keep(&mut plan, &stack.name, cluster, &released::needs(&stack.name, cluster));
     Ok((plan, record))
 }
 

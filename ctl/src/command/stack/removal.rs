@@ -1,4 +1,6 @@
-//! Last part of a removal: waits until the tasks have stopped, then removes their networks.
+//! Last part of a removal: waits until the tasks have stopped, and their networks are gone.
+//!
+//! Managers since 0.6.0 remove the networks themselves. The request of the client then finds them gone, or tells why they stay.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +44,7 @@ pub(super) async fn networks(
     tokio::select! {
         outcome = stopped(client, stack) => outcome?,
         _ = tokio::signal::ctrl_c() => {
-            output::note(&format!("Tasks are still stopping. Run `swarmctl stack rm {stack}` again to remove the networks, too."));
+            output::note(&format!("Tasks are still stopping. Run `swarmctl stack rm {stack}` again to wait for them and the networks."));
             return Err(Failure::Exit(130));
         }
     }
@@ -50,14 +52,13 @@ pub(super) async fn networks(
 }
 
 async fn remove(client: &Client, networks: &[String], wait: &WaitFlags) -> Outcome {
-    if networks.is_empty() {
-        return Ok(());
-    }
-    let changes =
-        networks.iter().map(|name| Change::RemoveNetwork(RemoveNetworkRequest { reference: name.clone() }));
-    change::apply(client, changes.collect(), false).await?;
-    if !wait.quiet {
-        networks.iter().for_each(|name| output::line(&format!("Removing network {name}")));
+    for name in networks {
+        let change = Change::RemoveNetwork(RemoveNetworkRequest { reference: name.clone() });
+        match change::apply(client, vec![change], false).await {
+            Ok(_) | Err(Failure::NotFound(_)) if wait.quiet => {}
+            Ok(_) | Err(Failure::NotFound(_)) => output::line(&format!("Removing network {name}")),
+            Err(failure) => return Err(failure),
+        }
     }
     Ok(())
 }

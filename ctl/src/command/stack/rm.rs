@@ -1,12 +1,14 @@
 //! `swarmctl stack rm`: removes stacks.
 
-use swarm_stack::StackSpec;
-use swarm_stack::plan::{Step, plan};
+use swarm_proto::v1::ApplyRequest;
+use swarm_proto::v1::stack_intent::Action;
+use swarm_stack::plan::{self, Step};
 
+use super::prune::network;
 use super::{change, cluster, removal};
 use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome, Several};
+use crate::error::{Outcome, Several};
 use crate::output;
 use crate::progress::WaitFlags;
 
@@ -41,50 +43,52 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
 async fn show(stacks: &[String], format: &dry_run::StepFormat, client: &Client) -> Outcome {
     let mut commands = Vec::new();
     for stack in stacks {
-        let steps = removals(stack, client).await?;
+        let Removals { steps, request } = removals(stack, client).await?;
         if !format.is_given() {
             steps.iter().for_each(|step| output::text(&change::in_detail(step)));
         }
         steps.iter().for_each(change::send);
-        // Networks are removed later, when their tasks have stopped.
-        let now = steps.iter().filter(|step| !matches!(step, Step::RemoveNetwork(_)));
-        commands.push(dry_run::apply(now.map(change::wire).collect()));
+        commands.push(dry_run::of_request(request));
     }
     dry_run::run_without_changes(client, commands, format).await
 }
 
-/// Returns the steps that remove a stack; prints a note if there are none.
-async fn removals(name: &str, client: &Client) -> Outcome<Vec<Step>> {
-    let cluster = cluster::read(client).await?;
-    // A plan for an empty stack removes everything that the stack has.
-    let nothing = StackSpec { name: name.to_owned(), ..StackSpec::default() };
-    let steps = plan(&nothing, &cluster, true).map_err(|why| Failure::Refused(why.join("\n")))?.steps;
+/// The removal of a stack.
+struct Removals {
+    steps: Vec<Step>,
+    request: ApplyRequest,
+}
+
+/// Prints a note if there is nothing to remove.
+async fn removals(name: &str, client: &Client) -> Outcome<Removals> {
+    let cluster = cluster::read_stack(name, client).await?;
+    let steps = plan::removal(name, &cluster);
     if steps.is_empty() {
         output::note(&format!("Nothing found in stack: {name}"));
     }
-    Ok(steps)
+    let intent = cluster.keeps_deploys.then(|| change::intent(name, Action::Remove, 0));
+    // Older managers refuse the removal of a network until its tasks have stopped.
+    let changes =
+        steps.iter().filter(|step| cluster.keeps_deploys || network(step).is_none()).map(change::wire);
+    Ok(Removals { request: change::request(changes, intent), steps })
 }
 
 async fn one(name: &str, wait: &WaitFlags, client: &Client) -> Outcome {
-    let steps = removals(name, client).await?;
+    let Removals { steps, request } = removals(name, client).await?;
     if steps.is_empty() {
         return Ok(());
     }
-    let (networks, now): (Vec<Step>, Vec<Step>) =
-        steps.into_iter().partition(|step| matches!(step, Step::RemoveNetwork(_)));
-    if !now.is_empty() {
-        let answer = change::apply(client, now.iter().map(change::wire).collect(), false).await?;
-        output::warnings(&answer.warnings);
+    let is_left_to_managers = wait.detach && request.intent.is_some();
+    if !request.changes.is_empty() {
+        output::warnings(&change::submit(client, request).await?.warnings);
     }
     if !wait.quiet {
-        for step in &now {
-            let (verb, what) = change::words(step);
-            output::line(&format!("{verb} {what}"));
+        steps.iter().filter(|step| is_left_to_managers || network(step).is_none()).for_each(change::print);
+    }
+    match is_left_to_managers {
+        true => Ok(()),
+        false => {
+            removal::networks(client, name, steps.iter().filter_map(network).cloned().collect(), wait).await
         }
     }
-    let networks = networks.into_iter().filter_map(|step| match step {
-        Step::RemoveNetwork(name) => Some(name),
-        _ => None,
-    });
-    removal::networks(client, name, networks.collect(), wait).await
 }

@@ -1,13 +1,15 @@
 //! `swarmctl stack rollback`: undoes the last deploy of a stack.
 
+use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
-    AppliedChange, CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
+    AppliedChange, ApplyRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
 };
-use swarm_stack::plan::{Cluster, Return, is_undone, last_deploy, last_good, way_back};
+use swarm_stack::plan::{Cluster, Return, is_undone, last_deploy, return_point, way_back};
 use swarm_types::service::Service;
 
 use super::cluster::{self, nothing_found};
-use super::{change, data, record, removal};
+use super::released::{self, Restoration};
+use super::{change, data, removal};
 use crate::client::Client;
 use crate::command::dry_run;
 use crate::error::{Failure, Outcome};
@@ -22,7 +24,7 @@ const RESTORE_LEVEL: u32 = 6;
 #[command(
     after_help = "Services that the last deploy changed return to their previous specs, secrets and configs; those that \n\
              it created are removed, and those that it removed (`--prune`) are created again. Failed deploys directly before\n\
-             it are undone too, except with --data.\n\
+             it are undone too.\n\
              \n\
              Examples:\n\
              \x20 swarmctl stack rollback shop\n\
@@ -31,7 +33,7 @@ const RESTORE_LEVEL: u32 = 6;
 pub(crate) struct Args {
     #[command(flatten)]
     wait: WaitFlags,
-    /// Also restore the stack's volumes from the snapshots taken before the deploy; the replaced data is kept for 7 days
+    /// Also restore the stack's volumes from the snapshots taken before the undone deploys; the replaced data is kept for 7 days
     #[arg(long)]
     data: bool,
     /// Do not prompt for confirmation of --data
@@ -48,10 +50,10 @@ pub(crate) struct Args {
 
 /// Returns the cluster, the number of the last deploy of a stack, and that of the one to which a rollback returns.
 async fn read(stack: &str, client: &Client) -> Outcome<(Cluster, u64, u64)> {
-    let mut cluster = cluster::read(client).await?;
+    let mut cluster = cluster::read_stack(stack, client).await?;
     cluster::add_versions(stack, &mut cluster, client).await?;
     let last = last_deploy(stack, &cluster);
-    let good = last_good(stack, &cluster, last);
+    let good = return_point(stack, &cluster, last);
     Ok((cluster, last, good))
 }
 
@@ -80,12 +82,12 @@ async fn check_managers(way: &[Return<'_>], client: &Client) -> Outcome {
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let (cluster, last, good) = read(&args.stack, client).await?;
-    // The snapshots are from before the last deploy.
-    let good = if args.data { last.saturating_sub(1) } else { good };
+    let point = cluster.record.as_ref().and_then(|record| record.return_point.as_ref());
+    // Without a record, only the snapshots from before the last deploy are known.
+    let good = if args.data && point.is_none() { last.saturating_sub(1) } else { good };
     let services: Vec<_> = cluster.services_of(&args.stack).collect();
     let unfinished = data::unfinished(&args.stack, &cluster.volumes).filter(|_| args.data);
-    let restored = record::to_restore(&args.stack, &cluster).filter(|_| unfinished.is_none());
-    if services.is_empty() && restored.is_none() && unfinished.is_none() {
+    if services.is_empty() && is_undone(&args.stack, &cluster, 0) && unfinished.is_none() {
         return Err(nothing_found(&args.stack));
     }
     let way = match unfinished.is_some() || (args.data && is_undone(&args.stack, &cluster, good)) {
@@ -95,26 +97,27 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     };
     check_managers(&way, client).await?;
     if good + 1 < last {
-        output::note(
-            "Note: the deploy before the last one had not succeeded, so the stack returns to the last one that did",
-        );
+        output::note(&format!(
+            "Note: the deploy before the last one had not succeeded, so the stack returns to its state before deploy {}",
+            good + 1
+        ));
     }
-    let restored = restored.filter(|(revision, _)| *revision > good);
-    let restored = restored.map(|(_, changes)| changes).unwrap_or_default();
-    let changes = way.iter().map(wire);
-    let returned = changes.len();
-    let only_removes = !way.is_empty() && way.iter().all(|step| matches!(step, Return::Remove(_)));
-    let note = match restored.is_empty() {
-        true => only_removes.then(|| record::undone(&args.stack, &cluster, last)),
-        false => Some(record::restored(&args.stack)),
+    let restored = match &cluster.record {
+        _ if unfinished.is_some() => Restoration::default(),
+        Some(record) => {
+            let names = record.removed_services().iter().map(|one| Some(one.spec.annotations.name.clone()));
+            Restoration { changes: Vec::new(), services: names.collect() }
+        }
+        None => released::restoration(&args.stack, &cluster, good, &way),
     };
-    let changes = changes.chain(restored.iter().cloned()).chain(note).collect();
-    let last = unfinished.unwrap_or(last);
-    let Some(applied) = apply(args, last, changes, client).await? else { return Ok(()) };
+    let is_recorded = cluster.record.is_some() && unfinished.is_none();
+    let intent = is_recorded.then(|| change::intent(&args.stack, Action::RollBack, last));
+    let request = change::request(way.iter().map(wire).chain(restored.changes), intent);
+    let snapshots = unfinished.or(point.map(|point| point.snapshots_before).filter(|number| *number != 0));
+    let Some(applied) = apply(args, snapshots.unwrap_or(last), request, client).await? else { return Ok(()) };
     let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
-    for (change, applied) in restored.into_iter().zip(applied.into_iter().skip(returned)) {
-        let Change::CreateService(CreateServiceRequest { spec: Some(spec) }) = change else { continue };
-        let name = spec.annotations.map(|annotations| annotations.name).unwrap_or_default();
+    for (name, applied) in restored.services.into_iter().zip(applied.into_iter().skip(way.len())) {
+        let Some(name) = name.filter(|_| applied.changed) else { continue };
         if !args.wait.quiet {
             output::line(&format!("Creating service {name}"));
         }
@@ -165,11 +168,11 @@ fn wire(step: &Return<'_>) -> Change {
     }
 }
 
-/// Makes the changes that undo the deploy with this number. Returns none after a dry run.
+/// Makes the changes, and with `--data` restores the snapshots from before the deploy with this number. Returns none after a dry run.
 async fn apply(
     args: &Args,
     revision: u64,
-    changes: Vec<Change>,
+    changes: ApplyRequest,
     client: &Client,
 ) -> Outcome<Option<Vec<AppliedChange>>> {
     if args.data {
@@ -187,12 +190,12 @@ async fn apply(
         );
     }
     if !args.dry_run {
-        let answer = change::apply(client, changes, false).await?;
+        let answer = change::submit(client, changes).await?;
         output::warnings(&answer.warnings);
         return Ok(Some(answer.changes));
     }
-    if !changes.is_empty() {
-        dry_run::run(client, vec![dry_run::apply(changes)], &args.format).await?;
+    if !changes.changes.is_empty() || changes.intent.is_some() {
+        dry_run::run(client, vec![dry_run::of_request(changes)], &args.format).await?;
     }
     Ok(None)
 }

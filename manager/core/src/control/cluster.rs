@@ -57,6 +57,7 @@ pub fn found(draft: &mut Draft, founding: Founding) -> Result<(), Denied> {
     draft.put_cluster(Cluster {
         id: founding.cluster,
         spec: founding.spec,
+        founder_level: swarm_types::container::CONTAINER_LEVEL,
         root_ca: founding.root_ca,
         join_tokens: founding.join_tokens,
         backup_keys: founding.backup_keys,

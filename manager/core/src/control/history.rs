@@ -1,7 +1,7 @@
 //! History of a service: its last specs, with the authors of the changes.
 //!
 //! Reads:   services, their tasks, the levels of managers; secrets, configs and networks that a version names.
-//! Writes:  Service.versions, Service.last_deploy.
+//! Writes:  Service.versions, Service.last_deploy; the author and the versions of a deploy.
 //! Never:   changes a spec; gives a number to two versions of a service.
 //! Start:   [`record`], [`list`].
 
@@ -33,6 +33,11 @@ const KEPT_BYTES: usize = 256 << 10;
 ///
 /// Adds none while a manager is of a former release: it would drop them, and the numbers would begin again.
 pub fn record(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -> usize) {
+    add_versions(draft, author, bytes);
+    crate::stack::record::sign(draft, author);
+}
+
+fn add_versions(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -> usize) {
     let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };
     let ids: BTreeSet<ServiceId> = draft.changes().iter().filter_map(written).collect();
     if ids.is_empty() || all_managers_know(draft, LEVEL).is_err() {

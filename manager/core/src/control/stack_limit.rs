@@ -14,12 +14,15 @@ use std::sync::Arc;
 use swarm_types::container::user_namespace::REQUIRED_LEVEL;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
+use swarm_types::id::StackId;
 use swarm_types::image::name::{ImageName, is_same};
 use swarm_types::job::cronjob_label;
-use swarm_types::meta::{Annotations, STACK_LABEL, removal_record, stack_of_removal_record};
+use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::Network;
 use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::stack::RemovalKind;
+use swarm_types::stack::released::{removal_record, stack_of_removal_record};
 use swarm_types::volume::Volume;
 
 use super::{Denied, all_managers_know, resolve, user_namespace};
@@ -197,6 +200,10 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
     let base = draft.base();
     let is_own = match key {
         Key::Cluster => false,
+        Key::Stack(id) => {
+            waiting_removals(draft, rights, &id)?;
+            all(base.stack(&id), draft.stack(&id), |stack| rights.stacks().contains(&stack.name))
+        }
         // The removal of a volume leaves a mark on its nodes.
         Key::Node(id) => base.node(&id).map(|node| &node.spec) == draft.node(&id).map(|node| &node.spec),
         Key::Task(id) => {
@@ -214,7 +221,7 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         Key::Network(id) => match (base.network(&id), draft.network(&id)) {
             (None, Some(new)) => return network(draft, rights, new),
             // The removal of a service leaves a mark on its networks, also on the ingress network.
-            (Some(old), Some(new)) if old.spec == new.spec => true,
+            (Some(old), Some(new)) if old.spec == new.spec && old.is_removed == new.is_removed => true,
             (old, new) => all(old, new, |network| rights.owns(&network.spec.annotations.labels)),
         },
         Key::Data(id) => {
@@ -323,6 +330,17 @@ fn pending_release(draft: &Draft, rights: &Rights, new: &Service) -> Result<(), 
     released.put_service(Service { spec: pending.spec.clone(), pending: None, ..new.clone() });
     label_domain::follow(&mut released);
     check(&released, rights)
+}
+
+/// Checks the effects of the removals that a deploy makes later, without a user.
+fn waiting_removals(draft: &Draft, rights: &Rights, id: &StackId) -> Result<(), String> {
+    let mut later = Draft::new(View::clone(draft), draft.now());
+    let waiting = draft.stack(id).into_iter().flat_map(|stack| stack.waiting_removals());
+    for removal in waiting.filter(|removal| removal.kind == RemovalKind::Service) {
+        // A user may have removed it by hand.
+        let _gone = super::service::remove(&mut later, &removal.id.as_str().into());
+    }
+    if later.is_empty() { Ok(()) } else { check(&later, rights) }
 }
 
 /// True if the tasks run as before: that is allowed also for a service to which an admin has given more.

@@ -57,7 +57,11 @@ impl ControlLoop for JobRuns {
             Object::Task(task) => self.dirty.extend(self.jobs.get(&task.service).copied()),
             // A run does not wait for a task to stop on a node that is down.
             Object::Node(_) => self.dirty.extend(self.jobs.iter().copied()),
-            Object::Cluster(_) | Object::Network(_) | Object::Data(_) | Object::Volume(_) => {}
+            Object::Cluster(_)
+            | Object::Network(_)
+            | Object::Data(_)
+            | Object::Volume(_)
+            | Object::Stack(_) => {}
         }
     }
 

@@ -79,10 +79,10 @@ fn superseded<'a>(events: &'a [Event], new: &Object) -> Option<&'a Object> {
     events.iter().filter_map(Event::before).find(|old| matches!(old, Object::Data(old) if is_it(old)))
 }
 
-/// Returns a record without fields; none for a task.
+/// Returns a record without fields; none for a task, and for a stack, whose services have the records.
 fn named(object: &Object, action: &'static str) -> Option<Record> {
     let (kind, id, name) = match object {
-        Object::Task(_) => return None,
+        Object::Task(_) | Object::Stack(_) => return None,
         Object::Cluster(c) => ("cluster", c.id.to_string(), c.spec.annotations.name.as_str()),
         Object::Node(n) => ("node", n.id.to_string(), n.display_name()),
         Object::Network(n) => ("network", n.id.to_string(), n.spec.annotations.name.as_str()),
@@ -121,7 +121,7 @@ fn written(before: Option<&Object>, now: &Object, view: &View, is_by_user: bool)
         Object::Network(one) => (object::network(&one.spec), None),
         Object::Data(one) => (object::data(one), None),
         Object::Volume(one) => (object::volume(one, view, is_by_user), None),
-        Object::Task(_) => (Fields::default(), None),
+        Object::Task(_) | Object::Stack(_) => (Fields::default(), None),
     };
     let ((old, old_spec), (new, new_spec)) = (before.map(read).unwrap_or_default(), read(now));
     (record.old, record.new) = field::changed(&old, &new);

@@ -98,6 +98,7 @@ pub fn describe(event: &Event) -> Option<ClusterEvent> {
             Some(described)
         }
         Object::Volume(volume) => plain("volume", volume.id.to_string(), &volume.spec.annotations.name),
+        Object::Stack(_) => None,
     }
 }
 

@@ -5,6 +5,7 @@
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::domain::Domain;
 use swarm_types::job::schedule::{JobSchedule, Overlap};
+use swarm_types::meta::{REVISION_LABEL, STACK_LABEL};
 use swarm_types::rights::Rights;
 use swarm_types::service::Service;
 use swarm_types::service::pre_deploy::PreDeploy;
@@ -15,15 +16,18 @@ use swarm_types::volume::VolumeSpec;
 use swarm_types::web::{self, INVITATION_LIFETIME, Proof};
 
 use super::*;
-use crate::control::apply::{Command, NamedNetworks, Safeguards, apply};
+use crate::control::apply::{Command, NamedNetworks, Safeguards};
 use crate::control::{Denied, history};
 use crate::domain::label_domain;
 use crate::job::cronjob;
+use crate::stack::control::{Intent, Request, apply};
+use crate::stack::last_deploy;
 use crate::store::Draft;
 use crate::volume::standby::lease::Leases;
 use crate::volume::standby::{self, failover};
 use crate::web::login;
 
+const STACK: &str = "shop";
 /// Image whose tasks fail when they start.
 const CRASHING: &str = "crash:1";
 /// Name that an earlier release has opened, although no label has it.
@@ -71,7 +75,8 @@ struct Release {
 enum Action {
     /// Creates or updates one service.
     Put(Release),
-    Deploy(Vec<Release>),
+    /// Deploys a stack with these services, and prunes this one unless it is among them.
+    Deploy(Vec<Release>, Role),
     RollBack(Role),
     Remove(Role),
     Invite(u8),
@@ -109,7 +114,7 @@ fn action() -> impl Strategy<Value = Action> {
     });
     prop_oneof![
         4 => release().prop_map(Action::Put),
-        2 => prop::collection::vec(release(), 2..5).prop_map(Action::Deploy),
+        2 => (prop::collection::vec(release(), 2..5), role()).prop_map(|(all, pruned)| Action::Deploy(all, pruned)),
         1 => role().prop_map(Action::RollBack),
         1 => role().prop_map(Action::Remove),
         1 => any::<u8>().prop_map(Action::Invite),
@@ -196,14 +201,27 @@ impl Release {
         }
     }
 
-    fn command(self, view: &View) -> Command {
-        let spec =
-            NamedNetworks { spec: self.spec(), networks: Vec::new(), safeguards: Safeguards::default() };
+    fn command(self, view: &View, deploy: u64) -> Command {
+        let mut spec = self.spec();
+        spec.annotations.labels.insert(STACK_LABEL.into(), STACK.into());
+        spec.annotations.labels.insert(REVISION_LABEL.into(), deploy.to_string());
+        let spec = NamedNetworks { spec, networks: Vec::new(), safeguards: Safeguards::default() };
         match view.service_by_name(&self.role.name()) {
             Some(old) => Command::UpdateService { id: old.id, version: old.meta.version, spec },
             None => Command::CreateService(spec),
         }
     }
+}
+
+fn deploy(view: &View, releases: &[Release], pruned: Role) -> Request {
+    let number = last_deploy(view, STACK) + 1;
+    let by_name =
+        BTreeMap::from_iter(releases.iter().map(|one| (one.role.name(), one.command(view, number))));
+    let services: Vec<String> = by_name.keys().cloned().collect();
+    let removal =
+        Some(pruned.name()).filter(|name| !services.contains(name) && view.service_by_name(name).is_some());
+    let commands = removal.map(Command::RemoveService).into_iter().chain(by_name.into_values()).collect();
+    Request { commands, intent: Some(Intent { stack: STACK.into(), number, services, ..Intent::default() }) }
 }
 
 /// Runs a command as a manager does. Returns false if it is denied.
@@ -230,10 +248,8 @@ fn act(world: &mut Testbed, leases: &mut Leases, action: &Action) {
                 Err(_) => control::service::create(draft, release.spec(), ctx).map(drop),
             });
         }
-        Action::Deploy(releases) => {
-            let by_name =
-                BTreeMap::from_iter(releases.iter().map(|one| (one.role.name(), one.command(&view))));
-            command(world, |draft, ctx| apply(draft, &Vec::from_iter(by_name.into_values()), ctx));
+        Action::Deploy(releases, pruned) => {
+            command(world, |draft, ctx| apply(draft, &deploy(&view, releases, *pruned), ctx));
         }
         Action::RollBack(role) => {
             command(world, |draft, _| {
@@ -294,7 +310,10 @@ fn check_derived(world: &Testbed) -> Reached {
         assert_eq!(stored.schedule, derived.schedule, "schedule of {}", stored.annotations.name);
         assert_eq!(stored.domains, derived.domains, "domains of {}", stored.annotations.name);
         for task in draft.tasks_of_service(&service.id).filter(|task| task.run.is_zero()) {
-            let is_same = task.spec_version == service.spec_version || task.spec == service.spec.task;
+            // The successor of a run's task keeps the time of that run, also if the schedule was removed meanwhile.
+            let mut template = Arc::unwrap_or_clone(Arc::clone(&task.spec));
+            template.container.env.retain(|variable| !variable.starts_with("SWARM_SCHEDULED_AT="));
+            let is_same = task.spec_version == service.spec_version || template == *service.spec.task;
             assert_eq!(task.is_of(service), is_same, "release of {}", task.name());
             reached.extend(
                 (is_same && task.spec_version != service.spec_version)
@@ -393,5 +412,5 @@ fn a_new_job_belongs_to_a_program_whose_replacement_waits_for_a_step() {
         release(Role::Labelled, 1, false),
         release(Role::Site, 0, true),
     ];
-    play(&[Action::Remove(Role::Labelled), Action::Deploy(deploy)], 20_000);
+    play(&[Action::Remove(Role::Labelled), Action::Deploy(deploy, Role::Site)], 20_000);
 }

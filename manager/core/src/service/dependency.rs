@@ -166,7 +166,7 @@ impl<T: Ord + Copy> Waiting<T> {
     /// Registers `who` to be checked again after a change of the service itself, which may have run by then, or of one
     /// of its dependencies.
     pub fn add(&mut self, service: &Service, who: T) {
-        if service.spec.depends_on.is_empty() {
+        if service.spec.depends_on.is_empty() && service.earlier_writers.is_empty() {
             return;
         }
         let others = service.spec.depends_on.iter().map(|dependency| &dependency.service);
@@ -187,7 +187,8 @@ impl<T: Ord + Copy> Waiting<T> {
             | Object::Node(_)
             | Object::Network(_)
             | Object::Data(_)
-            | Object::Volume(_) => {
+            | Object::Volume(_)
+            | Object::Stack(_) => {
                 return BTreeSet::new();
             }
         };

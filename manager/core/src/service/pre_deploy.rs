@@ -20,7 +20,7 @@ use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
-pub(crate) use task::with_step;
+pub(crate) use task::{is_alive, with_step};
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
@@ -28,6 +28,7 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency;
 use crate::service::pre_deploy::control::{abandon, release};
+use crate::stack::{staging, writer};
 use crate::store::{Event, Object, View};
 
 /// The control loop. Services have a run only for a short time, so it checks all of them in each pass.
@@ -60,7 +61,8 @@ impl ControlLoop for Steps {
             | Object::Task(_)
             | Object::Network(_)
             | Object::Data(_)
-            | Object::Volume(_) => {}
+            | Object::Volume(_)
+            | Object::Stack(_) => {}
         }
     }
 
@@ -166,7 +168,11 @@ fn next(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, pending: &Pen
         Err(why) => return Next::Fail(why),
     };
     let is_due = pending.has_step && run.state == RunState::Waiting;
-    let obstacle = if is_due { obstacle(plan, service, pending) } else { awaited };
+    let holder = || {
+        let name = &staging::awaited_holder(plan, &pending.spec)?.spec.annotations.name;
+        Some(format!("waiting for service {name} to give up a port or domain"))
+    };
+    let obstacle = if is_due { obstacle(plan, service, pending) } else { awaited.or_else(holder) };
     match obstacle {
         Some(message) if message == run.message => Next::Stay,
         Some(message) => Next::Run(Run { message, ..run.clone() }),
@@ -205,6 +211,9 @@ fn obstacle(view: &View, service: &Service, pending: &PendingRelease) -> Option<
     let is_undoing = service.undo_run().is_some_and(|run| run.state == RunState::Running);
     if is_undoing || task::is_any_alive(view, &service.id) {
         return Some("the pre-deploy step is waiting for an earlier step to finish".into());
+    }
+    if let Some(earlier) = service.earlier_writers.first() {
+        return Some(format!("the pre-deploy step {}", writer::words(earlier)));
     }
     let open = dependency::open(view, service, &pending.spec, pending.run.since).next()?;
     Some(format!("the pre-deploy step {}", dependency::words(open)))

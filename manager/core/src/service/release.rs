@@ -26,6 +26,7 @@ use crate::orchestrator::slot::{self, Slot};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter::fits_forever;
+use crate::stack::writer;
 use crate::store::{Draft, SlotKey, View};
 
 /// Purpose of a new task.
@@ -125,7 +126,11 @@ pub(crate) fn held_run(view: &View, service: &Service) -> Option<u64> {
 
 /// Returns the reason why tasks with this template may not start yet; none if they may.
 pub(crate) fn hold(view: &View, service: &Service, template: Template<'_>) -> Option<String> {
-    let why = dependency::not_ready(view, service)?;
+    let why = service
+        .earlier_writers
+        .first()
+        .map(writer::words)
+        .or_else(|| dependency::not_ready(view, service))?;
     let is_proven = service.proven_template().is_some_and(|proven| proven.matches(template));
     (!is_proven && !has_started(view, service, template)).then_some(why)
 }

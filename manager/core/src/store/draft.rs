@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::data::DataObject;
-use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, TaskId, VolumeId};
+use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, StackId, TaskId, VolumeId};
 use swarm_types::meta::Meta;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::stack::Stack;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -120,6 +121,14 @@ impl Draft {
     /// Creates or updates a volume; see [`Draft::put_cluster`].
     pub fn put_volume(&mut self, volume: Volume) -> bool {
         self.put(Object::Volume(Arc::new(volume)))
+    }
+    /// Creates or updates the record of a stack; see [`Draft::put_cluster`].
+    pub fn put_stack(&mut self, stack: Stack) -> bool {
+        self.put(Object::Stack(Arc::new(stack)))
+    }
+    /// Deletes the record of a stack. Returns false if it does not exist.
+    pub fn delete_stack(&mut self, id: &StackId) -> bool {
+        self.delete(Key::Stack(*id), Change::DeleteStack(*id))
     }
     /// Deletes a secret or config. Returns false if it does not exist.
     pub fn delete_data(&mut self, id: &DataId) -> bool {
@@ -227,6 +236,7 @@ impl Draft {
             Object::Task(task) => Change::PutTask(task, SpecSource::Inline),
             Object::Data(data) => Change::PutData(data),
             Object::Volume(volume) => Change::PutVolume(volume),
+            Object::Stack(stack) => Change::PutStack(stack),
         });
         self.before.push(old);
         self.view.put(object);
@@ -275,7 +285,9 @@ impl Draft {
 /// services use are deleted after the services have released them.
 fn turn(change: &Change) -> u8 {
     match change {
-        Change::DeleteNode(_) | Change::DeleteService(_) | Change::DeleteTask(_) => 0,
+        Change::DeleteNode(_) | Change::DeleteService(_) | Change::DeleteTask(_) | Change::DeleteStack(_) => {
+            0
+        }
         Change::PutService(..) => 1,
         Change::DeleteNetwork(_) | Change::DeleteData(_) | Change::DeleteVolume(_) => 2,
         Change::PutData(data) if data.is_superseded => 2,
@@ -284,7 +296,8 @@ fn turn(change: &Change) -> u8 {
         | Change::PutNetwork(_)
         | Change::PutTask(..)
         | Change::PutData(_)
-        | Change::PutVolume(_) => 3,
+        | Change::PutVolume(_)
+        | Change::PutStack(_) => 3,
     }
 }
 

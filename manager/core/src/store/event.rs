@@ -13,6 +13,7 @@ use swarm_types::meta::Meta;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::stack::Stack;
 use swarm_types::task::Task;
 use swarm_types::volume::Volume;
 
@@ -28,6 +29,7 @@ pub enum Object {
     Task(Arc<Task>),
     Data(Arc<DataObject>),
     Volume(Arc<Volume>),
+    Stack(Arc<Stack>),
 }
 
 impl Object {
@@ -41,6 +43,7 @@ impl Object {
             Object::Task(task) => Key::Task(task.id),
             Object::Data(data) => Key::Data(data.id),
             Object::Volume(volume) => Key::Volume(volume.id),
+            Object::Stack(stack) => Key::Stack(stack.id),
         }
     }
     /// Returns the version and the timestamps.
@@ -53,6 +56,7 @@ impl Object {
             Object::Task(task) => task.meta,
             Object::Data(data) => data.meta,
             Object::Volume(volume) => volume.meta,
+            Object::Stack(stack) => stack.meta,
         }
     }
     /// Replaces the [`Meta`]. Copies the object only if it is shared.
@@ -65,6 +69,7 @@ impl Object {
             Object::Task(task) => Arc::make_mut(task).meta = meta,
             Object::Data(data) => Arc::make_mut(data).meta = meta,
             Object::Volume(volume) => Arc::make_mut(volume).meta = meta,
+            Object::Stack(stack) => Arc::make_mut(stack).meta = meta,
         }
     }
 
@@ -84,7 +89,8 @@ impl Object {
                 | Object::Network(_)
                 | Object::Task(_)
                 | Object::Data(_)
-                | Object::Volume(_),
+                | Object::Volume(_)
+                | Object::Stack(_),
                 _,
             ) => {}
         }

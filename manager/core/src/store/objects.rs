@@ -31,7 +31,7 @@ impl Record {
     }
 }
 
-/// Returns all objects: the cluster, nodes, networks, secrets and configs, volumes and services by id, then tasks
+/// Returns all objects: the cluster, nodes, networks, secrets and configs, volumes, stacks and services by id, then tasks
 /// grouped by service and spec, so that no spec has to be written twice. Lazy: holds one service's tasks at a time.
 pub fn records(view: &View) -> impl Iterator<Item = Record> + use<'_> {
     let cluster = view.cluster().cloned().map(Object::Cluster);
@@ -39,10 +39,11 @@ pub fn records(view: &View) -> impl Iterator<Item = Record> + use<'_> {
     let networks = view.networks().cloned().map(Object::Network);
     let data = view.data().cloned().map(Object::Data);
     let volumes = view.volumes().cloned().map(Object::Volume);
+    let stacks = view.stacks().cloned().map(Object::Stack);
     let services = view.services().cloned().map(Object::Service);
     let tasks = view.services_with_tasks().flat_map(|id| task_records(view, id));
     let first = cluster.into_iter().chain(nodes).chain(networks).chain(data).chain(volumes);
-    first.chain(services).map(Record::plain).chain(tasks)
+    first.chain(stacks).chain(services).map(Record::plain).chain(tasks)
 }
 
 fn task_records(view: &View, id: &ServiceId) -> Vec<Record> {

@@ -177,7 +177,8 @@ impl Store {
                 | Object::Node(_)
                 | Object::Network(_)
                 | Object::Data(_)
-                | Object::Volume(_)) => other,
+                | Object::Volume(_)
+                | Object::Stack(_)) => other,
             });
         }
         Store { view }
@@ -194,7 +195,14 @@ fn apply_change(view: &mut View, version: u64, at: Timestamp, change: Change) ->
             Some(Object::Network(network)) => unused(view, network)?,
             Some(Object::Data(data)) => unused_data(view, data)?,
             Some(Object::Volume(volume)) => unused_volume(view, volume)?,
-            Some(Object::Cluster(_) | Object::Node(_) | Object::Service(_) | Object::Task(_)) | None => {}
+            Some(
+                Object::Cluster(_)
+                | Object::Node(_)
+                | Object::Service(_)
+                | Object::Task(_)
+                | Object::Stack(_),
+            )
+            | None => {}
         }
         view.delete(&key);
         return old.map(Event::Deleted).ok_or(Refused::Missing(key));
@@ -208,7 +216,7 @@ fn apply_change(view: &mut View, version: u64, at: Timestamp, change: Change) ->
         Object::Network(network) => Object::Network(network_named_once(view, network)?),
         Object::Data(data) => Object::Data(data_named_once(view, data)?),
         Object::Volume(volume) => Object::Volume(volume_named_once(view, volume)?),
-        object @ (Object::Cluster(_) | Object::Node(_)) => object,
+        object @ (Object::Cluster(_) | Object::Node(_) | Object::Stack(_)) => object,
     };
     view.put(object.clone());
     Ok(match old {

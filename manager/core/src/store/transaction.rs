@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::data::DataObject;
-use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, TaskId, VolumeId};
+use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, StackId, TaskId, VolumeId};
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::stack::Stack;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -30,6 +31,7 @@ pub enum Key {
     Task(TaskId),
     Data(DataId),
     Volume(VolumeId),
+    Stack(StackId),
 }
 
 impl fmt::Display for Key {
@@ -42,6 +44,7 @@ impl fmt::Display for Key {
             Key::Task(id) => write!(f, "task {id}"),
             Key::Data(id) => write!(f, "secret or config {id}"),
             Key::Volume(id) => write!(f, "volume {id}"),
+            Key::Stack(id) => write!(f, "stack {id}"),
         }
     }
 }
@@ -75,12 +78,14 @@ pub enum Change {
     PutTask(Arc<Task>, SpecSource),
     PutData(Arc<DataObject>),
     PutVolume(Arc<Volume>),
+    PutStack(Arc<Stack>),
     DeleteNode(NodeId),
     DeleteNetwork(NetworkId),
     DeleteService(ServiceId),
     DeleteTask(TaskId),
     DeleteData(DataId),
     DeleteVolume(VolumeId),
+    DeleteStack(StackId),
 }
 
 impl Change {
@@ -94,12 +99,14 @@ impl Change {
             Change::PutTask(task, _) => Key::Task(task.id),
             Change::PutData(data) => Key::Data(data.id),
             Change::PutVolume(volume) => Key::Volume(volume.id),
+            Change::PutStack(stack) => Key::Stack(stack.id),
             Change::DeleteNode(id) => Key::Node(*id),
             Change::DeleteNetwork(id) => Key::Network(*id),
             Change::DeleteService(id) => Key::Service(*id),
             Change::DeleteTask(id) => Key::Task(*id),
             Change::DeleteData(id) => Key::Data(*id),
             Change::DeleteVolume(id) => Key::Volume(*id),
+            Change::DeleteStack(id) => Key::Stack(*id),
         }
     }
     /// True if the change deletes the object.
@@ -120,12 +127,14 @@ impl Change {
             Change::PutTask(task, _) => Some(Object::Task(task)),
             Change::PutData(data) => Some(Object::Data(data)),
             Change::PutVolume(volume) => Some(Object::Volume(volume)),
+            Change::PutStack(stack) => Some(Object::Stack(stack)),
             Change::DeleteNode(_)
             | Change::DeleteNetwork(_)
             | Change::DeleteService(_)
             | Change::DeleteTask(_)
             | Change::DeleteData(_)
-            | Change::DeleteVolume(_) => None,
+            | Change::DeleteVolume(_)
+            | Change::DeleteStack(_) => None,
         }
     }
 }

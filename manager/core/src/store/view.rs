@@ -10,11 +10,12 @@ use std::sync::Arc;
 use swarm_types::cluster::Cluster;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
-use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, TaskId, VolumeId};
+use swarm_types::id::{DataId, NetworkId, NodeId, ServiceId, StackId, TaskId, VolumeId};
 use swarm_types::meta::Annotations;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
+use swarm_types::stack::Stack;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -43,6 +44,7 @@ pub struct View {
     data_names: Table<(DataKind, String), DataId>,
     volumes: Table<VolumeId, Arc<Volume>>,
     volume_names: Table<String, VolumeId>,
+    stacks: Table<StackId, Arc<Stack>>,
 }
 
 /// A service, and its annotations as shared by its tasks.
@@ -142,6 +144,18 @@ impl View {
     pub fn volume_by_name(&self, name: &str) -> Option<&Arc<Volume>> {
         self.volume(self.volume_names.get(&name.to_owned())?)
     }
+    /// The record of the stack with this id.
+    pub fn stack(&self, id: &StackId) -> Option<&Arc<Stack>> {
+        self.stacks.get(id)
+    }
+    /// The record of the stack of this name.
+    pub fn stack_by_name(&self, name: &str) -> Option<&Arc<Stack>> {
+        self.stack(&Stack::id_of(name)).filter(|stack| stack.name == name)
+    }
+    /// The records of all stacks, by id.
+    pub fn stacks(&self) -> impl Iterator<Item = &Arc<Stack>> + use<'_> {
+        self.stacks.values()
+    }
     /// All services, by id.
     pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
         self.services.values().map(|row| &row.service)
@@ -219,6 +233,7 @@ impl View {
             Key::Task(id) => self.task(id).cloned().map(Object::Task),
             Key::Data(id) => self.data_object(id).cloned().map(Object::Data),
             Key::Volume(id) => self.volume(id).cloned().map(Object::Volume),
+            Key::Stack(id) => self.stack(id).cloned().map(Object::Stack),
         }
     }
     /// Version of an object; 0 if it does not exist.
@@ -231,6 +246,7 @@ impl View {
             Key::Task(id) => self.task(id).map(|task| task.meta),
             Key::Data(id) => self.data_object(id).map(|data| data.meta),
             Key::Volume(id) => self.volume(id).map(|volume| volume.meta),
+            Key::Stack(id) => self.stack(id).map(|stack| stack.meta),
         };
         meta.map_or(0, |meta| meta.version)
     }
@@ -252,6 +268,7 @@ impl View {
             data_names: self.data_names.clone(),
             volumes: self.volumes.clone(),
             volume_names: self.volume_names.clone(),
+            stacks: self.stacks.clone(),
         }
     }
 
@@ -282,6 +299,7 @@ impl View {
             Object::Service(service) => self.put_service(service),
             Object::Task(task) => drop(self.tasks.put(task)),
             Object::Data(data) => self.put_data(data),
+            Object::Stack(stack) => drop(self.stacks.insert(stack.id, stack)),
             Object::Volume(volume) => {
                 // Volumes cannot be renamed.
                 self.volume_names.insert(volume.spec.annotations.name.clone(), volume.id);
@@ -334,6 +352,7 @@ impl View {
         match key {
             Key::Cluster => {}
             Key::Node(id) => drop(self.nodes.remove(id)),
+            Key::Stack(id) => drop(self.stacks.remove(id)),
             Key::Network(id) => {
                 // Networks cannot be renamed: the name is still that of the insertion.
                 if let Some(network) = self.networks.remove(id) {

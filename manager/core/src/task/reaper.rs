@@ -12,10 +12,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::data::DataKind;
 use swarm_types::defaults;
 use swarm_types::id::{DataId, NodeId, ServiceId};
-use swarm_types::meta::{RESTORED_LABEL, STACK_LABEL, removal_record};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
@@ -26,6 +24,7 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::stack;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 
@@ -57,7 +56,7 @@ impl ControlLoop for Reaper {
     fn observe(&mut self, event: &Event) {
         if !self.superseded.is_empty() {
             // A service may have a new spec, a stack another record of removals, or a task was deleted.
-            self.let_go |= matches!(event.latest(), Object::Service(_) | Object::Data(_))
+            self.let_go |= matches!(event.latest(), Object::Service(_) | Object::Data(_) | Object::Stack(_))
                 || matches!(event, Event::Deleted(Object::Task(_)));
         }
         match event {
@@ -154,7 +153,7 @@ impl Reaper {
 
 impl Reaper {
     /// Deletes older versions of secrets and configs that are unused: no service has them in its current or previous
-    /// spec or in a version, and no task may still need them. Returns false if the plan was full before the last.
+    /// spec or in a version, no rollback of a stack restores one that has, and no task may still need them. Returns false if the plan was full before the last.
     fn forget_data(&mut self, plan: &mut Plan) -> bool {
         if !std::mem::take(&mut self.let_go) || self.superseded.is_empty() {
             return true;
@@ -167,6 +166,9 @@ impl Reaper {
             used.extend(service.versions.iter().flat_map(|version| ids(&version.spec.task)));
         }
         used.extend(
+            plan.stacks().flat_map(|stack| stack.removed_services()).flat_map(|one| ids(&one.spec.task)),
+        );
+        used.extend(
             plan.tasks().filter(|task| task.is_wanted() || task.is_live()).flat_map(|task| ids(&task.spec)),
         );
         for id in self.superseded.clone() {
@@ -174,25 +176,13 @@ impl Reaper {
                 self.let_go = true;
                 return false;
             }
-            if !used.contains(&id) && !is_kept_for_stack(plan, &id) {
+            if !used.contains(&id) && !stack::released::may_need(plan, &id) {
                 self.superseded.remove(&id);
                 plan.delete_data(&id, Reason::HistoryFull);
             }
         }
         true
     }
-}
-
-/// True if a service that `stack rollback` can recreate may have had this version.
-fn is_kept_for_stack(view: &View, id: &DataId) -> bool {
-    let Some(data) = view.data_object(id) else { return false };
-    let stack = data.spec.annotations.labels.get(STACK_LABEL);
-    let record = stack.and_then(|stack| view.data_by_name(DataKind::Config, &removal_record(stack)));
-    record.is_some_and(|record| {
-        record.spec.annotations.name != data.spec.annotations.name
-            && !record.spec.annotations.labels.contains_key(RESTORED_LABEL)
-            && data.meta.version <= record.meta.version
-    })
 }
 
 /// Tasks of a slot that may be deleted.

@@ -1,7 +1,7 @@
 //! Data of a stack: the deploys before which its volumes get snapshots, and the records of these.
 //!
-//! Reads:   the services and configs of a stack before and after a transaction; volumes.
-//! Writes:  Volume.deploy_snapshot.
+//! Reads:   the services and the record of a stack before and after a transaction; volumes.
+//! Writes:  Volume.deploy_snapshot; the snapshots in the record of the stack.
 //! Never:   stops a deploy because a volume has no snapshot.
 //! Start:   [`deploys`], [`record`].
 
@@ -13,15 +13,16 @@ use std::sync::Arc;
 
 use swarm_types::container::Follow;
 use swarm_types::id::VolumeId;
-use swarm_types::meta::{Labels, REVISION_LABEL, STACK_LABEL};
-use swarm_types::service::pre_deploy::RunState;
+use swarm_types::meta::STACK_LABEL;
 use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::stack::{DeployState, Stack};
 use swarm_types::task::volume::mounts_of;
 use swarm_types::volume::Volume;
 use swarm_types::volume::snapshot::{DeploySnapshot, LEVEL};
 
 use crate::control::apply::Command;
 use crate::control::{Denied, all_managers_know, resolve};
+use crate::stack;
 use crate::store::{Draft, Key, View};
 
 /// A deploy of a stack.
@@ -33,31 +34,10 @@ pub struct Deploy {
     pub revision: u64,
     /// Volumes that get a snapshot before it; none if it replaces no task.
     pub volumes: Vec<Arc<Volume>>,
-    /// True if the deploy before has not taken effect. Its step may have damaged the data, so its snapshots stay.
-    pub follows_failure: bool,
-}
-
-fn is_in(labels: &Labels, stack: &str) -> bool {
-    labels.get(STACK_LABEL).is_some_and(|name| name == stack)
 }
 
 fn services_of(view: &View, stack: &str) -> Vec<Arc<Service>> {
-    view.services().filter(|service| is_in(&service.spec.annotations.labels, stack)).cloned().collect()
-}
-
-/// Returns the number of the last deploy, also of one that was rolled back. One that only removes services has its number
-/// in a config.
-fn last_revision(view: &View, stack: &str) -> u64 {
-    let of = |labels: &Labels| -> Option<u64> {
-        labels.get(REVISION_LABEL).filter(|_| is_in(labels, stack))?.parse().ok()
-    };
-    let specs = view.services().flat_map(|service| {
-        let pending = service.pending.as_ref().map(|pending| &pending.spec);
-        [Some(&service.spec), service.previous_spec.as_deref(), pending]
-    });
-    let of_specs = specs.flatten().filter_map(|spec| of(&spec.annotations.labels));
-    let of_data = view.data().filter_map(|data| of(&data.spec.annotations.labels));
-    of_specs.chain(of_data).max().unwrap_or_default()
+    stack::services_of(view, stack).cloned().collect()
 }
 
 /// Returns the volumes to which the services of a stack can write, except for caches.
@@ -85,7 +65,7 @@ fn has_data(volume: &Volume) -> bool {
 }
 
 /// True if a change of a service starts or ends tasks of a template, or a step.
-fn replaces_tasks(before: Option<&Arc<Service>>, after: Option<&Arc<Service>>) -> bool {
+pub(crate) fn replaces_tasks(before: Option<&Arc<Service>>, after: Option<&Arc<Service>>) -> bool {
     let (Some(before), Some(after)) = (before, after) else { return true };
     before.newest_spec().task != after.newest_spec().task
         || (after.has_open_release() && !before.has_open_release())
@@ -141,16 +121,13 @@ pub fn deploys(draft: &Draft) -> Vec<Deploy> {
     }
     let mut found = Vec::new();
     for stack in changed {
-        let revision = last_revision(draft, stack);
-        if revision <= last_revision(base, stack) {
+        let revision = stack::last_deploy(draft, stack);
+        if revision <= stack::last_deploy(base, stack) {
             continue;
         }
         let mut volumes = if replacing.contains(stack) { volumes_of(base, stack) } else { Vec::new() };
         volumes.retain(|volume| has_data(volume));
-        let follows_failure = services_of(base, stack).iter().any(|service| {
-            service.pending.as_ref().is_some_and(|pending| pending.run.state != RunState::Succeeded)
-        });
-        found.push(Deploy { stack: stack.clone(), revision, volumes, follows_failure });
+        found.push(Deploy { stack: stack.clone(), revision, volumes });
     }
     found
 }
@@ -184,13 +161,31 @@ pub fn record(
                 "the data of volume {name} is being rolled back: deploy when that is done"
             )));
         }
-        if !deploy.follows_failure && new.is_some_and(|new| new.error.is_empty()) {
-            let former = former.filter(|former| former.error.is_empty());
+        if new.is_some_and(|new| new.error.is_empty()) {
+            let former = former.filter(|former| former.error.is_empty() && !precedes_failure(draft, former));
             outdated.extend(former.map(|former| (name.clone(), former.clone())));
         }
         draft.put_volume(Volume { deploy_snapshot: new.cloned().map(Box::new), ..Volume::clone(&volume) });
     }
+    stack::record::note_snapshots(draft, &deploy.stack, deploy.revision, taken);
     Ok(outdated)
+}
+
+/// True if a snapshot is the last one from before deploys that did not succeed, and may have damaged the data.
+fn precedes_failure(draft: &Draft, snapshot: &DeploySnapshot) -> bool {
+    let is_of_point = |stack: &Arc<Stack>| {
+        stack.return_point.as_ref().is_some_and(|point| point.snapshots_before == snapshot.revision)
+    };
+    match stack::record_of(draft.base(), &snapshot.stack) {
+        Some(stack) => {
+            is_of_point(stack)
+                && stack.deploys.last().is_some_and(|last| last.state != DeployState::Succeeded)
+        }
+        None => {
+            draft.stack_by_name(&snapshot.stack).is_some_and(is_of_point)
+                || stack::released::has_failed_step(draft.base(), &snapshot.stack)
+        }
+    }
 }
 
 /// Returns a warning for each volume without a snapshot. A stack that has requested none gets no warning.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use swarm_manager_core::control::admission::change_warnings;
-use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards, apply};
+use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::domain::access;
+use swarm_manager_core::stack::control::{Action, Request, apply};
 use swarm_manager_core::store::View;
 use swarm_manager_core::volume::stack_data::{failed, rollback};
 use swarm_proto::convert::data_kind;
@@ -16,6 +17,7 @@ use tonic::Status;
 use v1::cluster_change::Change;
 
 use super::service::keep_newer_fields;
+use super::{released_stack, stack};
 use crate::call::status::malformed;
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
@@ -24,22 +26,23 @@ use crate::volume::{anonymous, stack_data};
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
     let is_dry_run = request.dry_run;
-    let commands = commands(shared, request)?;
-    let of_images = anonymous::of_commands(shared, &commands).await;
+    let request = decode(shared, request)?;
+    let commands = &request.commands;
+    let of_images = anonymous::of_commands(shared, commands).await;
     if is_dry_run {
         return stack_data::try_out(shared, |draft, context| {
-            let applied = apply(draft, &commands, context)?;
+            let applied = apply(draft, &request, context)?;
             let access_warnings = access::exposure_warnings(draft);
             Ok(v1::ApplyResponse {
                 access_warnings,
-                ..answer(applied, draft, &commands, [change_warnings(draft), of_images.clone()].concat())
+                ..answer(applied, draft, commands, [change_warnings(draft), of_images.clone()].concat())
             })
         });
     }
-    let ((applied, warnings), access_warnings) = Box::pin(stack_data::deploy(shared, &commands)).await?;
+    let ((applied, warnings), access_warnings) = Box::pin(stack_data::deploy(shared, &request)).await?;
     tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
     let warnings = [warnings, of_images].concat();
-    Ok(v1::ApplyResponse { access_warnings, ..answer(applied, &shared.state.view(), &commands, warnings) })
+    Ok(v1::ApplyResponse { access_warnings, ..answer(applied, &shared.state.view(), commands, warnings) })
 }
 
 /// Applies the changes that undo a deploy, and restores the snapshots from before it.
@@ -48,11 +51,12 @@ pub(super) async fn roll_back_with_data(
     request: v1::RollBackStackDataRequest,
 ) -> Result<v1::RollBackStackDataResponse, Status> {
     shared.barrier().await?;
-    let v1::RollBackStackDataRequest { stack, revision, changes, dry_run } = request;
-    let commands = commands(shared, v1::ApplyRequest { changes, ..v1::ApplyRequest::default() })?;
+    let v1::RollBackStackDataRequest { stack, revision, changes, dry_run, intent } = request;
+    let changes = decode(shared, v1::ApplyRequest { changes, intent, ..v1::ApplyRequest::default() })?;
+    let commands = changes.commands.clone();
     let replaced =
         failed::replaced(&shared.state.view(), &stack).unwrap_or_else(|| SnapshotId::new(shared.new_id()));
-    let request = rollback::Request { stack, revision, commands: commands.clone(), replaced };
+    let request = rollback::Request { stack, revision, changes, replaced };
     let checked = Box::pin(stack_data::check(shared, &request, dry_run)).await?;
     let mut kept = Vec::new();
     if !dry_run {
@@ -69,9 +73,14 @@ pub(super) async fn roll_back_with_data(
     Ok(v1::RollBackStackDataResponse { applied, volumes })
 }
 
-pub(super) fn commands(shared: &Shared, mut request: v1::ApplyRequest) -> Result<Vec<Command>, Status> {
+pub(super) fn decode(shared: &Shared, mut request: v1::ApplyRequest) -> Result<Request, Status> {
     let view = shared.state.view();
-    super::removal_record::complete(&view, &mut request);
+    let named = request.intent.take().map(stack::intent).transpose()?;
+    // Also with a named intent: no client may choose the content of the config with the removals.
+    let mut intent = released_stack::translate(&view, &mut request, named);
+    if let Some(deploy) = intent.as_mut().filter(|intent| intent.action == Action::Deploy) {
+        deploy.inherited = released_stack::inherited(&view, &deploy.stack);
+    }
     let changes = request.changes.into_iter().map(|change| command(&view, change));
     let mut commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
     for command in &mut commands {
@@ -85,7 +94,7 @@ pub(super) fn commands(shared: &Shared, mut request: v1::ApplyRequest) -> Result
         }
         check_own(shared, &named.spec.certificates)?;
     }
-    Ok(commands)
+    Ok(Request { commands, intent })
 }
 
 pub(super) fn answer(
@@ -157,7 +166,7 @@ fn spec<W, T: TryFrom<W, Error = swarm_proto::convert::Malformed>>(spec: Option<
 
 /// The request has names of networks instead of ids. Names may be longer than ids, so they are removed before the spec
 /// is decoded.
-fn service(wire: Option<v1::ServiceSpec>) -> Result<NamedNetworks, Status> {
+pub(super) fn service(wire: Option<v1::ServiceSpec>) -> Result<NamedNetworks, Status> {
     let mut wire = wire.ok_or_else(|| Status::invalid_argument("spec: missing"))?;
     let attachments = wire.task.iter_mut().flat_map(|task| &mut task.networks).enumerate();
     let networks =

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::admission::change_warnings;
-use swarm_manager_core::control::apply::{Command as Change, apply};
 use swarm_manager_core::control::{self, Denied, resolve, stack_limit};
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
 use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::service::rebalance;
+use swarm_manager_core::stack::control::{Request as Changes, apply};
 use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume::left::{effects, take_along};
 use swarm_manager_core::{job, volume};
@@ -36,7 +36,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// A command, after the checks that need more than the store.
 enum Command {
-    Apply(Vec<Change>),
+    Apply(Changes),
     UpdateNode { id: NodeId, version: u64, spec: Box<NodeSpec>, members: Vec<Member> },
     RemoveNode(v1::RemoveNodeRequest),
     MoveVolume(v1::MoveVolumeRequest),
@@ -57,7 +57,7 @@ pub(super) async fn run(
     for command in request.commands {
         let command = Box::pin(check(shared, command)).await?;
         if let Command::Apply(changes) = &command {
-            of_images.extend(crate::volume::anonymous::of_commands(shared, changes).await);
+            of_images.extend(crate::volume::anonymous::of_commands(shared, &changes.commands).await);
         }
         commands.push(command);
     }
@@ -184,7 +184,9 @@ fn simulate(
             response.changes.extend(caller.changes(draft));
             let own = draft.services().chain(draft.base().services()).filter(|service| caller.sees(service));
             visible.extend(own.map(|service| service.spec.annotations.name.clone()));
-            reached = reached.max(crate::level::after_changes(draft));
+            if !crate::level::is_expected(draft) {
+                reached = reached.max(crate::level::after_changes(draft));
+            }
             crate::level::check_changes(draft, level).map(|()| warnings)
         });
         response.warnings.extend(warnings.map_err(|e| denied(&e))?);
@@ -210,7 +212,7 @@ fn message(step: Step) -> v1::DryRunStep {
 async fn check(shared: &Arc<Shared>, command: v1::DryRunCommand) -> Result<Command, Status> {
     let later = || Status::invalid_argument("the command requires a newer version: upgrade the managers");
     Ok(match command.command.ok_or_else(later)? {
-        Wire::Apply(request) => Command::Apply(super::apply::commands(shared, request)?),
+        Wire::Apply(request) => Command::Apply(super::apply::decode(shared, request)?),
         Wire::UpdateNode(request) => {
             let id: NodeId =
                 request.node_id.parse().map_err(|_| Status::invalid_argument("node_id: malformed"))?;
@@ -241,7 +243,8 @@ fn write(draft: &mut Draft, context: &mut Context<'_>, command: Command) -> Resu
     match command {
         Command::Apply(changes) => {
             let applied = apply(draft, &changes, context)?;
-            warnings = super::apply::answer(applied, draft, &changes, change_warnings(draft)).warnings;
+            warnings =
+                super::apply::answer(applied, draft, &changes.commands, change_warnings(draft)).warnings;
         }
         Command::UpdateNode { id, version, spec, members } => {
             let is_drain = spec.availability == Availability::Drain

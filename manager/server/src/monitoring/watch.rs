@@ -46,7 +46,13 @@ impl Updates {
     /// Returns the next update; `None` if some were lost.
     async fn next(&mut self) -> Option<Notification> {
         match self {
-            Updates::All(receiver) => receiver.recv().await.ok(),
+            Updates::All(receiver) => loop {
+                // Released clients do not know stacks.
+                match receiver.recv().await.ok()? {
+                    Notification::Committed(event) if matches!(event.latest(), Object::Stack(_)) => {}
+                    notification => break Some(notification),
+                }
+            },
             Updates::Service(_, watch) => watch.next().await,
         }
     }
@@ -126,6 +132,7 @@ pub fn object_out(object: &Object) -> v1::Object {
         Object::Task(t) => Wire::Task(t.as_ref().into()),
         Object::Data(d) => Wire::Data(v1::DataObject::public(d)),
         Object::Volume(v) => Wire::Volume(v.as_ref().into()),
+        Object::Stack(s) => Wire::Stack(s.as_ref().into()),
     };
     v1::Object { object: Some(object) }
 }

@@ -11,8 +11,9 @@ use futures::future::join_all;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::Denied;
 use swarm_manager_core::control::admission::change_warnings;
-use swarm_manager_core::control::apply::{Applied, Command, apply};
+use swarm_manager_core::control::apply::Applied;
 use swarm_manager_core::domain::access;
+use swarm_manager_core::stack::control::{Request as Changes, apply};
 use swarm_manager_core::store::Draft;
 use swarm_manager_core::volume::snapshot::source;
 use swarm_manager_core::volume::stack_data::rollback::{self, Request, Rollback, Target};
@@ -58,9 +59,9 @@ pub(crate) fn try_out<T>(
 
 /// Applies commands. If they deploy a stack that has data, its volumes get snapshots first. Also returns those of the
 /// warnings that are about access.
-pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Outcome, Vec<String>), Status> {
+pub(crate) async fn deploy(shared: &Shared, changes: &Changes) -> Result<(Outcome, Vec<String>), Status> {
     let (mut all, mut warnings): (Vec<(Deploy, Snapshots)>, Vec<String>) = (Vec::new(), Vec::new());
-    for one in deploys(shared, commands)? {
+    for one in deploys(shared, changes)? {
         if !may_record(shared, &one)? {
             let stack = &one.stack;
             if stack_data::is_requested(&shared.state.view(), &one) {
@@ -76,7 +77,7 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Out
     }
     let written = shared
         .write(|draft, context| {
-            let (applied, mut outdated) = (apply(draft, commands, context)?, Vec::new());
+            let (applied, mut outdated) = (apply(draft, changes, context)?, Vec::new());
             for (one, taken) in &all {
                 outdated.extend(stack_data::record(draft, one, taken)?);
             }
@@ -100,12 +101,12 @@ pub(crate) async fn deploy(shared: &Shared, commands: &[Command]) -> Result<(Out
     outcome
 }
 
-fn deploys(shared: &Shared, commands: &[Command]) -> Result<Vec<Deploy>, Status> {
-    if !stack_data::may_concern_data(&shared.state.view(), commands) {
+fn deploys(shared: &Shared, changes: &Changes) -> Result<Vec<Deploy>, Status> {
+    if !stack_data::may_concern_data(&shared.state.view(), &changes.commands) {
         return Ok(Vec::new());
     }
     try_out(shared, |draft, context| {
-        apply(draft, commands, context)?;
+        apply(draft, changes, context)?;
         Ok(stack_data::deploys(draft))
     })
 }

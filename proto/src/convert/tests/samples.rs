@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_types::stack::writer::EarlierWriter;
 use swarm_types::task::listening::{AwaitedPorts, DeclaredPorts, Listening, Route};
 use swarm_types::volume::directory;
 
@@ -409,6 +410,11 @@ pub(super) fn full_service() -> Service {
             trial: swarm_types::service::release::Trial::Waived,
         }),
         last_deploy: 4,
+        earlier_writers: vec![EarlierWriter {
+            service: "s0".into(),
+            name: "db".into(),
+            place: "data".into(),
+        }],
         release_number: 6,
         previous_release_number: 5,
         previous_spec: Some(Box::new(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() })),

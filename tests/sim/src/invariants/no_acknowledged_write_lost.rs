@@ -58,6 +58,7 @@ pub fn service_of(command: &Command) -> Option<&str> {
         Command::Create(spec) => Some(&spec.annotations.name),
         Command::Update { name, .. } | Command::Rollback(name) | Command::Remove(name) => Some(name),
         Command::Rebalance
+        | Command::Deploy(_)
         | Command::AddAddress(_)
         | Command::RemoveAddress
         | Command::CreateNetwork(_)

@@ -9,6 +9,7 @@ use swarm_manager_core::control::{self, Denied, resolve};
 use swarm_manager_core::node;
 use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::service::rebalance;
+use swarm_manager_core::stack;
 use swarm_manager_core::store::Draft;
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::NodeId;
@@ -31,6 +32,8 @@ pub enum Command {
     },
     Rollback(String),
     Remove(String),
+    /// Deploys a stack. Its services must not be among those whose writes `no_acknowledged_write_lost` follows.
+    Deploy(stack::control::Request),
     /// Rebalances all services once.
     Rebalance,
     /// Adds the floating address, or replaces its settings.
@@ -114,6 +117,7 @@ impl Command {
                 let id = resolve::service(draft, name)?.id;
                 control::service::remove(draft, &id)
             }
+            Command::Deploy(request) => stack::control::apply(draft, request, ctx).map(|_| ()),
             Command::Rebalance => rebalance::control::request(draft, &[]).map(|_| ()),
             Command::AddAddress(spec) => address::control::add(draft, ADDRESS, spec),
             Command::RemoveAddress => address::control::remove(draft, ADDRESS),

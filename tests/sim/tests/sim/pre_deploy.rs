@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_manager_core::control::apply::{self, NamedNetworks};
+use swarm_manager_core::stack::control::{Intent, Request};
 use swarm_tests_sim::invariants::settles;
 use swarm_tests_sim::reach::{self, Suite};
 use swarm_tests_sim::sim::Sim;
@@ -12,6 +14,7 @@ use swarm_tests_sim::sim::event::What;
 use swarm_tests_sim::sim::user::Fate;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::TaskId;
+use swarm_types::meta::{REVISION_LABEL, STACK_LABEL};
 use swarm_types::network::{AttachmentSpec, NetworkSpec};
 use swarm_types::node::NodeState;
 use swarm_types::service::ServiceSpec;
@@ -134,7 +137,49 @@ fn play(seed: u64) -> History {
     let wanted = sim.view().tasks_of_service(&web.id).filter(|task| task.is_wanted());
     let images: Vec<&str> = wanted.map(|task| task.spec.container.image.as_str()).collect();
     assert_eq!(images, ["web:4"; 3], "seed {seed}");
+    replace_in_stack(sim, is_calm);
     history
+}
+
+/// Returns a deploy that creates a service of the stack `shop`, and prunes the one before it.
+fn deploy(number: u64) -> Command {
+    let name = |number: u64| format!("shop_v{number}");
+    let service = testing::service(&name(number)).constraint("node.role==worker").with(|spec, _| {
+        spec.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+        spec.annotations.labels.insert(REVISION_LABEL.into(), number.to_string());
+        spec.pre_deploy = (number > 1).then(|| Box::new(PreDeploy::new(vec!["migrate".into()])));
+    });
+    let named = NamedNetworks { spec: service.build(), networks: Vec::new(), safeguards: Default::default() };
+    let removal = (number > 1).then(|| apply::Command::RemoveService(name(number - 1)));
+    let commands = removal.into_iter().chain([apply::Command::CreateService(named)]).collect();
+    let intent = Intent { stack: "shop".into(), number, services: vec![name(number)], ..Intent::default() };
+    Command::Deploy(Request { commands, intent: Some(intent) })
+}
+
+/// The leader dies between the transaction of a deploy and its removal, which the next one makes.
+fn replace_in_stack(sim: &mut Sim, is_calm: fn(&mut Sim) -> bool) {
+    let mut run = |what: &str, condition: &mut dyn FnMut(&mut Sim) -> bool| {
+        assert!(sim.run_while(PATIENCE_MS, condition) && sim.broken.is_none(), "{what}: {:?}", sim.broken);
+    };
+    for number in [1, 2] {
+        let (mut asked, mut dies_at) = (None, None);
+        run("the deploy", &mut |sim| {
+            let asked = *asked.get_or_insert_with(|| sim.want(deploy(number)));
+            if sim.fate(asked) != Fate::Done {
+                return false;
+            }
+            if *dies_at.get_or_insert_with(|| sim.now_ms + sim.dice.below(7000)) <= sim.now_ms {
+                kill_leader(sim);
+                dies_at = Some(u64::MAX);
+            }
+            end_steps(sim, 0);
+            let has_ended =
+                sim.view().stack_by_name("shop").is_some_and(|stack| stack.open_deploy().is_none());
+            assert!(number == 1 || has_ended == sim.view().service_by_name("shop_v1").is_none());
+            has_ended && dies_at == Some(u64::MAX)
+        });
+        run("rest", &mut |sim| is_calm(sim));
+    }
 }
 
 #[test]

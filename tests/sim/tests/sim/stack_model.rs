@@ -1,16 +1,18 @@
 //! The stack model: one team's stack on the control loops, with sequences of everyday commands and faults.
 //!
 //! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs`,
-//! `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
+//! `deploys.rs`, `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
 //! `serving.rs` follows the requests to a server without a health check, and `data.rs` the data on `disks.rs`.
 #![allow(clippy::unwrap_used)]
 
 mod client;
 mod data;
+mod deploys;
 mod disks;
 mod file;
 mod rules;
 mod serving;
+mod snapshots;
 mod step;
 mod trial;
 mod verdict;
@@ -177,6 +179,7 @@ fn seeded_sequences_keep_the_rules() {
     let loops = [
         "copies",
         "enforcer",
+        "deploys",
         "pre-deploy",
         "orchestrator",
         "restart",
@@ -186,7 +189,7 @@ fn seeded_sequences_keep_the_rules() {
         "scheduler",
         "reaper",
     ];
-    require(&reached, &loops, &["rules.rs", "step.rs", "trial.rs", "verdict.rs"]);
+    require(&reached, &loops, &["deploys.rs", "rules.rs", "step.rs", "trial.rs", "verdict.rs"]);
 }
 
 /// Such a fault is found only where a trial can save something, so these sequences keep an old task or roll back.

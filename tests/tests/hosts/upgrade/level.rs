@@ -11,25 +11,46 @@ const STACK: &str = "services:
   db: {image: 'demo:1', ports: [{published: 5433, target: 5432, x-from: [10.0.0.0/8]}], deploy: {replicas: 0}}
 ";
 
+/// Returns a manager with settings of level 3, and a free host with the release.
+fn with_settings(programs: &Programs) -> Hosts {
+    install(&programs.new, &programs.of("m1"));
+    install(&programs.old(), &programs.of("w1"));
+    let hosts = programs.hosts(1, programs.new.join("swarmctl"));
+    // A port with sources needs upgraded workers too.
+    hosts.ok("w1", "leave");
+    hosts.ok("m1", "node rm -f w1");
+    use_settings(&hosts);
+    assert!(hosts.ok("m1", "info").contains("Feature Level: 3"));
+    hosts
+}
+
 #[test]
 fn a_release_cannot_undo_newer_settings() {
     with_releases("release from ff0f340 on", Programs::has_domains, |programs| {
-        install(&programs.new, &programs.of("m1"));
-        install(&programs.old(), &programs.of("w1"));
-        let mut hosts = programs.hosts(1, programs.new.join("swarmctl"));
-        // A port with sources needs upgraded workers too.
-        hosts.ok("w1", "leave");
-        hosts.ok("m1", "node rm -f w1");
-        use_settings(&hosts);
-        assert!(hosts.ok("m1", "info").contains("Feature Level: 3"));
-        let before = settings(&hosts);
+        let mut hosts = with_settings(&programs);
+        hosts.ok("m1", &deploy(&hosts, "shop", STACK));
+        assert!(
+            hosts.ok("m1", "info").contains("Feature Level: 7"),
+            "the record of a deploy needs that level"
+        );
+        let before = settings(&hosts, &SERVICES);
         hosts.use_swarmctl(programs.old().join("swarmctl"));
         change_everything(&hosts, programs.is_0_1());
         hosts.use_swarmctl(programs.new.join("swarmctl"));
-        assert_eq!(settings(&hosts), before);
+        assert_eq!(settings(&hosts, &SERVICES), before);
         only_a_client_with_levels_restores_the_job(&mut hosts, &programs);
+        assert_eq!(settings(&hosts, &SERVICES), before);
+        hosts.end();
+    });
+}
+
+#[test]
+fn a_release_becomes_a_manager_only_at_its_level() {
+    with_releases("release from ff0f340 on", Programs::has_domains, |programs| {
+        let (mut hosts, outside_of_stacks) = (with_settings(&programs), &SERVICES[..3]);
+        let before = settings(&hosts, outside_of_stacks);
         only_a_node_at_the_level_becomes_a_manager(&mut hosts, &programs);
-        assert_eq!(settings(&hosts), before);
+        assert_eq!(settings(&hosts, outside_of_stacks), before);
         hosts.end();
     });
 }
@@ -103,15 +124,15 @@ fn use_settings(h: &Hosts) {
     ] {
         h.ok("m1", &format!("service create -d --no-resolve-image {flags} demo:1 true"));
     }
-    h.ok("m1", &deploy(h, "shop", STACK));
     h.ok("m1", "volume create --backup 'CRON_TZ=Europe/Berlin daily' data");
     h.ok("m1", "update --trust-proxy 192.0.2.7,sends=proxy-protocol");
 }
 
 /// Returns all settings except those that [`change_everything`] changes.
-fn settings(h: &Hosts) -> Vec<Value> {
-    let mut all =
-        SERVICES.map(|name| h.inspect("m1", &format!("service inspect {name}"))["Spec"].take()).to_vec();
+fn settings(h: &Hosts, services: &[&str]) -> Vec<Value> {
+    let mut all = Vec::from_iter(
+        services.iter().map(|name| h.inspect("m1", &format!("service inspect {name}"))["Spec"].take()),
+    );
     for spec in &mut all {
         spec["Labels"].as_object_mut().unwrap().remove("touched");
     }

@@ -68,7 +68,8 @@ function inUse(entries: DataEntry[]): DataEntry[] {
 const useDataObjects = (kind: DataKind) =>
   useList(
     POLL_MS,
-    async (options) => inUse((await unary(control.listData, { kind, all: true }, options)).data),
+    async (options) =>
+      inUse((await unary(control.listData, { kind, all: true, knowsStacks: true }, options)).data),
     (entry) => nameOf(entry.object),
   );
 

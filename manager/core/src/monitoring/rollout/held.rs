@@ -21,6 +21,7 @@ use swarm_types::time::Timestamp;
 use super::{Since, is_open, of_tasks, stored};
 use crate::service::dependency;
 use crate::service::update::Progress;
+use crate::stack::writer;
 use crate::store::View;
 
 /// Returns the failure of a change whose wait for other services does not end unless a user acts.
@@ -48,23 +49,31 @@ impl Search<'_> {
     /// Returns the reason why the service waits in vain, and the task that shows it.
     fn cause(&mut self, service: &Service) -> Option<(String, TaskId)> {
         self.path.push(service.id);
-        let found = awaited(self.view, service, self.now).into_iter().find_map(|(other, words)| {
-            let waits = format!("{} {words}", service.spec.annotations.name);
-            if self.path.contains(&other.id) {
-                return Some((format!("{waits}: remove one dependency of this cycle"), TaskId::default()));
-            }
-            if let Some(how) = waits_since(service).and_then(|since| dependency::withdrawal(other, since)) {
-                return Some((
-                    format!("{waits}, but {} {how}", other.spec.annotations.name),
-                    TaskId::default(),
-                ));
-            }
-            if !self.seen.insert(other.id) {
-                return None;
-            }
-            let indirect = self.cause(other).map(|(why, task)| (format!("{waits}, and {why}"), task));
-            indirect.or_else(|| self.obstacle(other).map(|(why, task)| (format!("{waits}, but {why}"), task)))
-        });
+        let writers = service.earlier_writers.iter();
+        let writers = writers.filter_map(|one| Some((self.view.service(&one.service)?, writer::words(one))));
+        let found =
+            awaited(self.view, service, self.now).into_iter().chain(writers).find_map(|(other, words)| {
+                let waits = format!("{} {words}", service.spec.annotations.name);
+                if self.path.contains(&other.id) {
+                    return Some((
+                        format!("{waits}: remove one dependency of this cycle"),
+                        TaskId::default(),
+                    ));
+                }
+                if let Some(how) = waits_since(service).and_then(|since| dependency::withdrawal(other, since))
+                {
+                    return Some((
+                        format!("{waits}, but {} {how}", other.spec.annotations.name),
+                        TaskId::default(),
+                    ));
+                }
+                if !self.seen.insert(other.id) {
+                    return None;
+                }
+                let indirect = self.cause(other).map(|(why, task)| (format!("{waits}, and {why}"), task));
+                indirect
+                    .or_else(|| self.obstacle(other).map(|(why, task)| (format!("{waits}, but {why}"), task)))
+            });
         self.path.pop();
         found
     }

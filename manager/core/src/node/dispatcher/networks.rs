@@ -109,7 +109,9 @@ impl Networks {
             Object::Service(service) => {
                 !service.spec.domains.is_empty() || crate::domain::former::removed(service).next().is_some()
             }
-            Object::Node(_) | Object::Network(_) | Object::Task(_) | Object::Volume(_) => false,
+            Object::Node(_) | Object::Network(_) | Object::Task(_) | Object::Volume(_) | Object::Stack(_) => {
+                false
+            }
         };
         self.certificates_due |= concerns(event.latest()) || event.before().is_some_and(concerns);
     }

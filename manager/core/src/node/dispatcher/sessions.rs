@@ -363,7 +363,8 @@ impl ControlLoop for Sessions {
                 | Object::Service(_)
                 | Object::Task(_)
                 | Object::Data(_)
-                | Object::Volume(_),
+                | Object::Volume(_)
+                | Object::Stack(_),
             ) => {}
         }
     }

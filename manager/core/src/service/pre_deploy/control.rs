@@ -21,7 +21,13 @@ use crate::service::consequence::with_consequences;
 use crate::service::release::hold_from;
 use crate::store::{Draft, View};
 
-fn waiting(spec: ServiceSpec, is_first: bool, has_step: bool, now: Timestamp) -> Box<PendingRelease> {
+/// Returns a release that has just been requested.
+pub(crate) fn waiting(
+    spec: ServiceSpec,
+    is_first: bool,
+    has_step: bool,
+    now: Timestamp,
+) -> Box<PendingRelease> {
     let run = Run { since: now, message: "waiting for the pre-deploy step".into(), ..Run::default() };
     Box::new(PendingRelease {
         spec,
@@ -241,10 +247,19 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<(), Denied
 
 fn released(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
     let mut service = service.clone();
-    let Some(mut pending) = service.pending.take().filter(|pending| !pending.is_first) else {
+    let Some(mut pending) = service.pending.take() else { return Ok(service) };
+    crate::stack::removal::make_way(draft, &pending.spec)?;
+    if pending.is_first {
+        // It has its spec already, except for ports and domains that another service had.
+        let lacks_domain =
+            pending.spec.domains.iter().any(|one| !one.is_from_label && !service.spec.domains.contains(one));
+        if lacks_domain || pending.spec.endpoint != service.spec.endpoint {
+            admission::admit(draft, &service.id, &mut pending.spec)?;
+            service.spec = pending.spec;
+        }
         hold_from(&mut service, Timestamp::ZERO);
         return Ok(service);
-    };
+    }
     refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
     let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
@@ -321,7 +336,7 @@ fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<ServiceId>) -> Result
 }
 
 /// Returns the services that the newest spec of a service depends on, directly or by others.
-fn dependencies(view: &View, id: &ServiceId) -> BTreeSet<ServiceId> {
+pub(crate) fn dependencies(view: &View, id: &ServiceId) -> BTreeSet<ServiceId> {
     let (mut found, mut next) = (BTreeSet::new(), vec![*id]);
     while let Some(id) = next.pop() {
         let Some(service) = view.service(&id) else { continue };

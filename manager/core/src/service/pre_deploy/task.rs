@@ -136,7 +136,7 @@ pub(super) fn result(view: &View, step: Step, spec: &ServiceSpec, run: &Run, now
 }
 
 /// True if a task runs or is about to, on a node that is not down.
-pub(super) fn is_alive(view: &View, task: &Task) -> bool {
+pub(crate) fn is_alive(view: &View, task: &Task) -> bool {
     let is_reachable = view.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
     task.is_live() && (is_reachable || task.node.is_empty() && task.is_wanted())
 }

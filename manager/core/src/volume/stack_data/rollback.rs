@@ -19,11 +19,12 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::{DeploySnapshot, LEVEL};
 use swarm_types::volume::{Purpose, Volume};
 
-use super::{failed, is_in, services_of, volumes_of};
+use super::{failed, services_of, volumes_of};
 use crate::context::Context;
-use crate::control::apply::{Applied, Command, apply};
+use crate::control::apply::Applied;
 use crate::control::{Denied, all_managers_know};
 use crate::orchestrator::dirty::is_dirty;
+use crate::stack::{self, is_in};
 use crate::store::{Draft, View};
 use crate::volume;
 use crate::volume::backup::Restore;
@@ -34,10 +35,10 @@ use crate::volume::snapshot::check_node;
 pub struct Request {
     /// Name of the stack.
     pub stack: String,
-    /// Number of the deploy that is undone.
+    /// Number of the deploy before which the snapshots were taken.
     pub revision: u64,
-    /// Changes that undo it.
-    pub commands: Vec<Command>,
+    /// Changes that undo it, and the deploys after it.
+    pub changes: stack::control::Request,
     /// Id for the snapshots that get the replaced data.
     pub replaced: SnapshotId,
 }
@@ -78,7 +79,7 @@ pub fn begin(
     all_managers_know(draft, LEVEL)?;
     failed::reset(draft, &request.stack);
     let snapshots = snapshots(draft, request)?;
-    let applied = apply(draft, &request.commands, ctx)?;
+    let applied = stack::control::apply(draft, &request.changes, ctx)?;
     let warnings = warnings(draft, &request.stack, &snapshots);
     stop_undone_tasks(draft, &request.stack);
     for (name, snapshot) in snapshots {
@@ -101,9 +102,13 @@ fn snapshots(view: &View, request: &Request) -> Result<BTreeMap<String, DeploySn
         ))
     };
     let (own, mut found) = (volumes_of(view, stack), BTreeMap::new());
+    let point = stack::record_of(view, stack).and_then(|record| record.return_point.as_ref());
+    let point = point.filter(|point| point.snapshots_before == request.revision);
     for volume in view.volumes() {
-        let Some(snapshot) = volume.deploy_snapshot.as_deref() else { continue };
         let name = &volume.spec.annotations.name;
+        // The volume itself knows only the snapshot from before the last deploy.
+        let snapshot = point.map_or(volume.deploy_snapshot.as_deref(), |point| point.snapshots.get(name));
+        let Some(snapshot) = snapshot else { continue };
         let is_of_deploy = snapshot.stack == *stack && snapshot.revision == request.revision;
         if !is_of_deploy && own.iter().all(|one| one.id != volume.id) {
             continue;
@@ -123,7 +128,7 @@ fn snapshots(view: &View, request: &Request) -> Result<BTreeMap<String, DeploySn
         found.insert(name.clone(), snapshot.clone());
     }
     if found.is_empty() {
-        return Err(refused("no volume has a snapshot from before its last deploy".into()));
+        return Err(refused(format!("no volume has a snapshot from before deploy {}", request.revision)));
     }
     Ok(found)
 }
@@ -234,6 +239,7 @@ pub fn finish(
                 Some(Box::new(DeploySnapshot { error, ..one.snapshot.clone() }))
             } else {
                 volume::backup::restored(draft, &one.restore)?;
+                stack::record::note_restored(draft, &rollback.stack, &one.name);
                 None
             };
         let Some(volume) = draft.volume(&one.restore.id).cloned() else { continue };

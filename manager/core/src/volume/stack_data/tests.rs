@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::meta::REVISION_LABEL;
 use swarm_types::node::NodeState;
 use swarm_types::service::ServiceSpec;
 use swarm_types::service::pre_deploy::{PreDeploy, Step};
@@ -101,8 +102,8 @@ fn world() -> Testbed {
 }
 
 fn roll_back(world: &mut Testbed, revision: u64) -> Result<(), String> {
-    let commands = vec![back(world)];
-    let request = Request { stack: "shop".into(), revision, commands, replaced: "r".into() };
+    let changes = stack::control::Request { commands: vec![back(world)], intent: None };
+    let request = Request { stack: "shop".into(), revision, changes, replaced: "r".into() };
     let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(9)));
     begin(&mut draft, &request, &mut Context { now: world.now, ids: &mut ids }).map_err(|e| e.to_string())?;
     world.commit(&draft.into_transaction());
@@ -149,7 +150,7 @@ fn stacks_without_data_or_settings_are_left_alone() {
         let mut volume = Volume::clone(&data(&world));
         volume.spec.snapshots = snapshots;
         let volumes = vec![Arc::new(volume)];
-        let one = Deploy { stack: "shop".into(), revision: 2, volumes, follows_failure: false };
+        let one = Deploy { stack: "shop".into(), revision: 2, volumes };
         assert_eq!(warnings(&world.view(), &one, &taken).len(), usize::from(snapshots));
     }
 }
@@ -213,7 +214,7 @@ fn after_a_failure_the_tasks_wait_for_the_next_attempt() {
     let mut world = after_a_failure();
     let replaced = failed::replaced(&world.view(), "shop").unwrap();
     assert_eq!(replaced.as_str(), "r");
-    let request = Request { stack: "shop".into(), revision: 2, commands: Vec::new(), replaced };
+    let request = Request { stack: "shop".into(), revision: 2, changes: Default::default(), replaced };
     let (mut draft, mut ids) = (Draft::new(world.view(), world.now), IdSource::new(Seed(10)));
     begin(&mut draft, &request, &mut Context { now: world.now, ids: &mut ids }).unwrap();
     world.commit(&draft.into_transaction());

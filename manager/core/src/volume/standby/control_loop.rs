@@ -62,7 +62,7 @@ impl ControlLoop for Standbys {
                     || !spec.generic.is_empty();
             }
             Object::Node(_) | Object::Service(_) | Object::Network(_) => self.is_dirty = true,
-            Object::Cluster(_) | Object::Data(_) => {}
+            Object::Cluster(_) | Object::Data(_) | Object::Stack(_) => {}
         }
     }
 

@@ -8,8 +8,8 @@ use prost::Message as _;
 use swarm_manager_core::domain::label_domain;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
-use swarm_types::meta::stack_of_removal_record;
 use swarm_types::rights::{Right, Rights, redact};
+use swarm_types::stack::released::stack_of_removal_record;
 
 use super::response::edit;
 
@@ -78,6 +78,12 @@ fn of_settings(rpc: &str) -> Option<Rule> {
                 s.specs(
                     r.versions.iter_mut().flat_map(|entry| &mut entry.version).flat_map(|one| &mut one.spec),
                 );
+            })
+        },
+        "Control/ListStacks" => |s, m| {
+            edit(m, |r: &mut v1::ListStacksResponse| {
+                let points = r.stacks.iter_mut().flat_map(|stack| &mut stack.return_point);
+                s.specs(points.flat_map(|point| &mut point.services).flat_map(|one| &mut one.spec));
             })
         },
         "Control/GetTask" => |s, m| edit(m, |r: &mut v1::GetTaskResponse| s.tasks(&mut r.task)),
@@ -180,7 +186,7 @@ impl Redactor {
             Some(Object::Task(one)) => self.tasks([&mut *one]),
             Some(Object::Volume(one)) => volumes([&mut *one]),
             Some(Object::Data(one)) => self.data([&mut *one]),
-            Some(Object::Cluster(_) | Object::Node(_) | Object::Network(_)) | None => {}
+            Some(Object::Cluster(_) | Object::Node(_) | Object::Network(_) | Object::Stack(_)) | None => {}
         }
     }
 

@@ -37,6 +37,11 @@ pub(super) fn filter(rpc: &str) -> Option<Filter> {
                 r.services.retain(|entry| entry.service.as_ref().is_some_and(|one| s.has_service(one)))
             })
         },
+        "Control/ListStacks" => |s, m| {
+            edit(m, |r: &mut v1::ListStacksResponse| {
+                r.stacks.retain(|one| s.rights.stacks().contains(&one.name))
+            })
+        },
         "Control/ListTasks" => {
             |s, m| edit(m, |r: &mut v1::ListTasksResponse| r.tasks.retain(|one| s.has_task(one)))
         }
@@ -139,6 +144,7 @@ fn watched(scope: &Scope, bytes: Bytes) -> Option<Vec<u8>> {
         Object::Network(one) => scope.has_network(one),
         Object::Data(one) => scope.has_data(one),
         Object::Volume(one) => scope.has_volume(one),
+        Object::Stack(_) => false,
     };
     is_visible.then(|| message.encode_to_vec())
 }

@@ -77,7 +77,8 @@ fn service_of(notification: &Notification) -> Option<ServiceId> {
             | Object::Node(_)
             | Object::Network(_)
             | Object::Data(_)
-            | Object::Volume(_) => None,
+            | Object::Volume(_)
+            | Object::Stack(_) => None,
         },
     }
 }

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards, apply};
+use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards};
 use swarm_manager_core::control::{history, service};
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::monitoring::why::Query;
-use swarm_stack::plan::{Cluster, Return, Step, last_deploy, last_good, plan, way_back};
+use swarm_manager_core::stack::control::{Action, Intent, Request, apply};
+use swarm_manager_core::stack::record_of;
+use swarm_stack::plan::{Cluster, Return, Step, is_undone, last_deploy, plan, return_point, way_back};
 use swarm_stack::{StackService, StackSpec};
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::stack::Stack;
 
 use super::file::{File, STACK};
 use super::world::World;
@@ -53,6 +56,8 @@ impl World {
             volumes: owned(view.volumes()),
             data: owned(view.data().filter(|data| !data.is_superseded)),
             services: owned(view.services()),
+            record: record_of(&view, STACK).map(|record| Stack::clone(record)),
+            keeps_deploys: true,
             ..Cluster::default()
         };
         for service in &mut cluster.services {
@@ -72,24 +77,40 @@ impl World {
 
     pub(super) fn deploy_specs(&mut self, specs: &StackSpec) -> Result<bool, String> {
         let plan = plan(specs, &self.cluster(), true).map_err(|missing| missing.join("\n"))?;
-        let defers = plan.defers_removals();
-        let steps = plan.steps.into_iter().filter(|step| !(defers && step.is_removal()));
-        let commands: Vec<Command> = steps.map(command).collect();
-        self.command(|draft, ctx| apply(draft, &commands, ctx)).map(|()| plan.is_new_deploy)
+        if plan.steps.is_empty() && !plan.is_new_deploy {
+            return Ok(false);
+        }
+        let services = specs.services.iter().map(|one| one.spec.annotations.name.clone()).collect();
+        let intent = Intent { stack: STACK.into(), number: plan.number, services, ..Intent::default() };
+        let request =
+            Request { commands: plan.steps.into_iter().map(command).collect(), intent: Some(intent) };
+        self.apply_with_snapshots(&request).map(|()| plan.is_new_deploy)
     }
 
-    /// `stack rollback`.
-    pub(super) fn roll_back_stack(&mut self) -> Result<(), String> {
+    /// Returns the transaction of `stack rollback`. With `--data`, the services may be rolled back already.
+    pub(super) fn rollback_request(&self, has_data: bool) -> Result<Request, String> {
         let cluster = self.cluster();
-        let good = last_good(STACK, &cluster, last_deploy(STACK, &cluster));
+        let last = last_deploy(STACK, &cluster);
+        let good = return_point(STACK, &cluster, last);
+        let way = match has_data && is_undone(STACK, &cluster, good) {
+            true => Vec::new(),
+            false => way_back(STACK, &cluster, good)?,
+        };
         let back = |old: &Service, to| Command::RollBackService { id: old.id, version: old.meta.version, to };
-        let commands = way_back(STACK, &cluster, good)?.into_iter().map(|step| match step {
+        let commands = way.into_iter().map(|step| match step {
             Return::RollBack(old) => back(old, None),
             Return::Restore(old, number) => back(old, Some(number)),
             Return::Remove(old) => Command::RemoveService(old.id.to_string()),
         });
-        let commands: Vec<Command> = commands.collect();
-        self.command(|draft, ctx| apply(draft, &commands, ctx))
+        let intent =
+            Intent { stack: STACK.into(), action: Action::RollBack, number: last, ..Intent::default() };
+        Ok(Request { commands: commands.collect(), intent: Some(intent) })
+    }
+
+    /// `stack rollback`.
+    pub(super) fn roll_back_stack(&mut self) -> Result<(), String> {
+        let request = self.rollback_request(false)?;
+        self.command(|draft, ctx| apply(draft, &request, ctx))
     }
 
     /// `service rollback`.

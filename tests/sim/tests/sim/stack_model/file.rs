@@ -38,6 +38,8 @@ pub(super) struct Variant {
     pub(super) timing: u64,
     /// True if broken servers may outlive the monitoring period, until their health is checked again.
     pub(super) has_late_faults: bool,
+    /// True if the worker writes to the database's volume.
+    pub(super) has_writer: bool,
 }
 
 impl Variant {
@@ -50,6 +52,7 @@ impl Variant {
             replicas: 1 + (number >> 4) % 4,
             timing: number,
             has_late_faults: false,
+            has_writer: number & 64 != 0,
         }
     }
 
@@ -89,6 +92,8 @@ pub(super) struct File {
     /// Service that has the domain.
     pub(super) holder: &'static str,
     pub(super) has_secret: bool,
+    /// Number in the name of the worker, a service that the team renames.
+    pub(super) worker: usize,
 }
 
 pub(super) fn is_good(image: &str) -> bool {
@@ -98,7 +103,7 @@ pub(super) fn is_good(image: &str) -> bool {
 impl File {
     pub(super) fn first(variant: Variant) -> File {
         let images = SERVICES.map(|name| (name, format!("good-{name}:0"))).into();
-        File { variant, images, domain: "v0.test".into(), holder: "web", has_secret: true }
+        File { variant, images, domain: "v0.test".into(), holder: "web", has_secret: true, worker: 0 }
     }
 
     /// Returns the file of another release, in which one service may be broken. `db` and `api` change less often.
@@ -135,9 +140,11 @@ impl File {
         let migration = only(!has_step, &migration);
         let key = only(self.has_secret, "secrets: [key],");
         let secrets = only(self.has_secret, "secrets: {key: {environment: KEY}}");
+        let (worker, writes) = (self.worker, only(self.variant.has_writer, "volumes: ['data:/data']"));
         format!(
             "
 services:
+  worker{worker}: {{image: 'good-worker:0', {writes}}}
   db: {{image: '{db}', volumes: ['data:/data'], deploy: {{{failure}}}}}
   api: {{image: '{api}', {api_domain} deploy: {{replicas: 3, placement: {{max_replicas_per_node: 1}}, {update}}}}}
   {migration}

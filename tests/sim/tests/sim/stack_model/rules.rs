@@ -12,8 +12,10 @@ use swarm_types::service::rollout::{self, Rollout};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
 use super::Model;
+use super::deploys::Point;
 use super::file::{File, Images, SERVICES, is_good};
 use super::world::{has_room, program, runs_once};
 
@@ -35,6 +37,11 @@ pub(super) struct Observer {
     pub(super) worked: BTreeSet<String>,
     /// Images to which `stack rollback` must return; none if that is open.
     pub(super) target: Option<Images>,
+    pub(super) point: Option<Point>,
+    /// Time of the last snapshot that was restored.
+    pub(super) restored: Option<Timestamp>,
+    /// True if the team has rolled a service back since the last deploy.
+    pub(super) has_withdrawn: bool,
     /// True if the team has removed the secret, without which a rollback may be refused.
     pub(super) has_lost_secret: bool,
     deployed: Vec<File>,
@@ -47,7 +54,7 @@ pub(super) struct Observer {
 
 impl Observer {
     pub(super) fn note_rollback(&mut self, is_of_stack: bool) {
-        self.site = None;
+        (self.site, self.has_withdrawn) = (None, true);
         if is_of_stack {
             self.outcome = Outcome::Open;
         }
@@ -114,11 +121,15 @@ impl Model {
         })
     }
 
-    /// `before`: the images until now.
-    pub(super) fn note_deploy(&mut self, file: File, is_new: bool, before: Images) {
+    /// `before` and `point`: the state until now.
+    pub(super) fn note_deploy(&mut self, file: File, is_new: bool, before: Images, point: Point) {
         let is_stopped = file.holder == "web" && self.replicas() == 0;
         let seen = &mut self.seen;
         if is_new {
+            seen.has_withdrawn = false;
+            if seen.outcome == Outcome::Good {
+                seen.point = Some(point);
+            }
             seen.target = match seen.outcome {
                 Outcome::Good => Some(before)
                     .filter(|all| !seen.has_lost_secret && all.values().all(|one| seen.worked.contains(one))),
@@ -157,6 +168,9 @@ impl Model {
                     !node.is_some_and(is_full),
                     "tasks avoid a full disk",
                 );
+            }
+            if !task.node.is_empty() && before.task(&task.id).is_none_or(|old| old.node.is_empty()) {
+                self.check_writers(before, task);
             }
             if task.desired_state == TaskState::Running && task.status.state.consumes_resources() {
                 self.check_dependencies(image);
@@ -243,6 +257,7 @@ impl Model {
             self.check(self.world.served().contains(domain), "a name is served as long as an old task runs");
         }
         self.check_verdicts();
+        self.check_record();
         let view = self.world.view();
         let mut needed = view
             .tasks()

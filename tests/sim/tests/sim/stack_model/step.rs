@@ -14,6 +14,7 @@ use swarm_types::service::Mode;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use super::deploys::{self, Point};
 use super::file::{File, is_good};
 use super::world::{NODES, has_room, program};
 use super::{Model, SETTLED};
@@ -28,11 +29,14 @@ pub(super) const ALL: &[Step] = &[
     ("break api", |model| deploy(model, release(model, "api"))),
     ("break job", |model| deploy(model, release(model, "job"))),
     ("repeat the deploy", |model| deploy(model, model.file.clone())),
+    ("repeat the failed deploy", deploys::repeat_failed),
+    ("the client dies", deploys::client_dies),
     ("correct the file", correct),
     ("last good file", deploy_last_good),
     ("rename the domain", rename),
     ("move the domain", move_domain),
     ("stack rollback", roll_back_stack),
+    ("roll back with data", deploys::roll_back_with_data),
     ("roll back web", |model| roll_back(model, "web")),
     ("roll back a dependency", |model| {
         let broken = ["db", "api"].into_iter().find(|name| !is_good(&model.file.images[name]));
@@ -60,17 +64,18 @@ pub(super) fn named(name: &str) -> Step {
     *ALL.iter().find(|step| step.0 == name).unwrap()
 }
 
-fn release(model: &Model, broken: &str) -> File {
+pub(super) fn release(model: &Model, broken: &str) -> File {
     model.file.release(model.log.len(), broken)
 }
 
-fn deploy(model: &mut Model, file: File) {
+pub(super) fn deploy(model: &mut Model, file: File) {
+    let point = Point { workers: model.workers(), at: model.world.now };
     let (is_busy, before) = (model.is_step_running(), model.images());
     let is_new = match model.world.deploy(&file) {
         Ok(is_new) => is_new,
         Err(why) => return model.check(is_busy, &format!("a deploy is accepted unless a step runs\n{why}")),
     };
-    model.note_deploy(file, is_new, before);
+    model.note_deploy(file, is_new, before, point);
     if model.pause == SETTLED && model.file.is_good() {
         model.wait(SETTLED);
         model.check(model.has_converged(), "a good deploy takes effect, also with a node out of service");
@@ -99,21 +104,27 @@ fn rename(model: &mut Model) {
     deploy(model, File { domain: format!("v{}.test", model.log.len()), ..release(model, model.file.holder) });
 }
 
-/// The release of the new holder fails. A domain cannot move together with a pre-deploy step.
+/// The release of the new holder fails. The pre-deploy step depends on `api`, so that cannot wait for the domain of `web`.
 fn move_domain(model: &mut Model) {
     let stays = model.file.variant.has_step;
     let holder = if model.file.holder == "web" && !stays { "api" } else { "web" };
     deploy(model, File { holder, ..release(model, holder) });
 }
 
+/// `replicas`: the scale of `web` before the rollback.
+pub(super) fn check_rollback(model: &Model, result: &Result<(), String>, replicas: u64) {
+    if let Some((target, point)) = model.seen.target.as_ref().zip(model.seen.point.as_ref()) {
+        let rule =
+            format!("`stack rollback` returns to the last good state\n{result:?} {target:?} {point:?}");
+        model.check(model.images() == *target && model.workers() == point.workers, &rule);
+    }
+    model.check(model.replicas() == replicas, "`stack rollback` keeps a manual scale");
+}
+
 fn roll_back_stack(model: &mut Model) {
     let replicas = model.replicas();
     let result = model.world.roll_back_stack();
-    if let Some(target) = &model.seen.target {
-        let rule = format!("`stack rollback` returns to the last good state\n{result:?} {target:?}");
-        model.check(model.images() == *target, &rule);
-    }
-    model.check(model.replicas() == replicas, "`stack rollback` keeps a manual scale");
+    check_rollback(model, &result, replicas);
     if result.is_ok() {
         model.seen.note_rollback(true);
         let since = model.world.now;

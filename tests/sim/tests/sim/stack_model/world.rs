@@ -42,6 +42,8 @@ pub(super) struct World {
     /// Node on which no task can start.
     pub(super) faulty: Option<NodeId>,
     pub(super) disks: Disks,
+    /// Times of all snapshots, and whether the nodes still have them.
+    pub(super) snapshots: BTreeMap<Timestamp, bool>,
     store: Store,
     ids: IdSource,
     loops: Vec<Box<dyn ControlLoop + Send>>,
@@ -88,6 +90,7 @@ impl World {
             now: Timestamp(1_000_000),
             faulty: None,
             disks: Disks::default(),
+            snapshots: BTreeMap::new(),
             store: Store::default(),
             ids: IdSource::new(Seed(1)),
             loops: Vec::new(),

@@ -1,4 +1,4 @@
-// One stack: its services, their logs, and its file.
+// One stack: its last deploy, its services, their logs, and its file.
 
 import { ActionButtons } from "../../components/action-buttons";
 import { Empty } from "../../components/empty";
@@ -10,6 +10,7 @@ import { problemById } from "../../state/problems";
 import { drafts, stackActions } from "../../state/stacks";
 import { Logs } from "../logs/logs";
 import { StackFile } from "./file";
+import { LastDeploy } from "./last-deploy";
 
 const TABS = ["", "logs", "file"];
 
@@ -45,6 +46,7 @@ export function Stack({ name, tab: wanted }: { name: string; tab: string }) {
           ))}
         </nav>
       </header>
+      {tab === "" && <LastDeploy stack={name} />}
       {tab === "" && problems.map((problem, at) => <ProblemCard key={at} problem={problem} />)}
       {tab === "" && <ServiceList services={views} isOfStack />}
       {tab === "logs" && views.length > 0 && <Logs name={name} views={views} />}

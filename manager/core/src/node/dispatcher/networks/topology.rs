@@ -139,7 +139,7 @@ impl Topology {
                 }
             }
             Object::Node(node) => drop(self.dirty.nodes.insert(node.id)),
-            Object::Data(_) | Object::Volume(_) => {}
+            Object::Data(_) | Object::Volume(_) | Object::Stack(_) => {}
         }
     }
 

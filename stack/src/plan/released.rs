@@ -1,16 +1,18 @@
-//! Record of the services that a deploy removes, from which `stack rollback` restores them. It is stored in a config of
-//! the stack as long as a rollback would undo that deploy.
+//! Stacks without a record, whose last deploy was made before all managers ran 0.6.0. A config of the stack has the services
+//! that this deploy has removed, as long as a rollback would undo it.
 
 use std::collections::BTreeSet;
 
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::service::Service;
+use swarm_types::stack::released;
+use swarm_types::stack::writer::taken_over;
 
-use super::prune::{Needed, needs, spare};
-use super::{Cluster, Plan, Step, last_deploy, last_good, revision};
+use super::prune::{Needed, spare};
+use super::{Cluster, Plan, Return, Step, revision};
 use crate::specs::StackService;
 
-pub use swarm_types::meta::{RESTORED_LABEL, removal_record as name};
+pub use swarm_types::stack::released::{RESTORED_LABEL, removal_record as name};
 
 /// Change to the record of removed objects.
 #[derive(Debug, Clone, Default)]
@@ -44,8 +46,44 @@ pub fn to_restore(record: &DataObject) -> Option<u64> {
     (!labels.contains_key(RESTORED_LABEL)).then(|| revision(labels))
 }
 
-/// Records the services that a plan removes. Their secrets, configs and networks stay as long as they can be restored.
-/// `recorded` contains those of the services in the present record.
+fn number_in_config(stack: &str, cluster: &Cluster) -> u64 {
+    find(stack, cluster).map_or(0, |config| revision(&config.spec.annotations.labels))
+}
+
+pub(super) fn last_deploy(stack: &str, cluster: &Cluster) -> u64 {
+    released::last_deploy(cluster.services_of(stack)).max(number_in_config(stack, cluster))
+}
+
+pub(super) fn last_good(stack: &str, cluster: &Cluster, number: u64) -> u64 {
+    released::last_good(&Vec::from_iter(cluster.services_of(stack)), number, number_in_config(stack, cluster))
+}
+
+/// True if the rollback of the first deploy leaves something: Docker's client or `service create` may have made the stack.
+pub(super) fn has_older_state(stack: &str, cluster: &Cluster, way: &[Return<'_>]) -> bool {
+    let removed = way.iter().filter(|step| matches!(step, Return::Remove(_))).count();
+    removed < cluster.services_of(stack).count() || find(stack, cluster).is_some()
+}
+
+/// True if the client has to make the removals of a plan after its pre-deploy steps. It makes none of them wait if a service takes
+/// over the data of a removed one.
+pub fn defers_removals(plan: &Plan, cluster: &Cluster) -> bool {
+    let changes = || {
+        plan.steps.iter().filter_map(|step| match step {
+            Step::CreateService(new) => Some((None, &new.spec)),
+            Step::UpdateService { old, new, .. } => Some((Some(&old.spec), &new.spec)),
+            _ => None,
+        })
+    };
+    let is_replaced =
+        |giver: &Service| changes().any(|(old, new)| !taken_over(&giver.spec, old, new).is_empty());
+    !cluster.keeps_deploys
+        && changes().any(|(_, new)| new.pre_deploy.is_some())
+        && plan.steps.iter().any(Step::is_removal)
+        && !plan.steps.iter().filter_map(removed_service).any(is_replaced)
+}
+
+/// Returns the change of the config for a plan. `recorded` contains the secrets, configs and networks of the services in the
+/// present one, which stay as long as those can be restored.
 pub fn keep(plan: &mut Plan, stack: &str, cluster: &Cluster, recorded: &BTreeSet<Needed>) -> Record {
     let own = name(stack);
     plan.steps.retain(|step| !matches!(step, Step::RemoveData(DataKind::Config, name) if *name == own));
@@ -55,18 +93,16 @@ pub fn keep(plan: &mut Plan, stack: &str, cluster: &Cluster, recorded: &BTreeSet
     }
     let removed = plan.steps.iter().filter_map(removed_service);
     let services: Vec<StackService> = removed.map(|service| as_new(service, cluster)).collect();
-    let number = last_deploy(stack, cluster) + 1;
+    let number = plan.number;
     // The rollback of this deploy also undoes the failed one that has written the record.
-    if services.is_empty()
-        && find(stack, cluster).and_then(to_restore) > Some(last_good(stack, cluster, number))
-    {
+    let is_needed = find(stack, cluster).and_then(to_restore) > Some(last_good(stack, cluster, number));
+    if is_needed && (services.is_empty() || cluster.keeps_deploys) {
         spare(plan, recorded);
         return Record::Unchanged;
     }
     if services.is_empty() {
         return if find(stack, cluster).is_some() { Record::Removed } else { Record::Unchanged };
     }
-    spare(plan, &services.iter().flat_map(|service| needs(&service.spec, cluster)).collect());
     Record::Written(Removed { revision: number, services })
 }
 

@@ -1,4 +1,4 @@
-//! The config `STACK.removed`, from which `stack rollback` restores the services that a deploy has removed.
+//! The config `STACK.removed`, in which a stack without a record has the services that its last deploy has removed.
 //!
 //! Clients write and read it, but they lose the settings that they do not know, and a user who is limited to the stack could
 //! choose what an admin's rollback creates. So managers replace what clients send, in both directions.
@@ -10,8 +10,9 @@ use swarm_manager_core::control::resolve;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::data::{DataKind, DataObject};
-use swarm_types::meta::{Labels, RESTORED_LABEL, STACK_LABEL, removal_record, stack_of_removal_record};
+use swarm_types::meta::{Labels, STACK_LABEL};
 use swarm_types::service::Service;
+use swarm_types::stack::released::{RESTORED_LABEL, removal_record, stack_of_removal_record};
 use v1::cluster_change::Change;
 
 /// Completes a request that writes a record, or restores the services in one.
@@ -53,7 +54,7 @@ pub(super) fn complete(view: &View, request: &mut v1::ApplyRequest) {
         }
     }
     for record in restored {
-        restore(&record.spec.content.0, request);
+        restore(v1::ApplyRequest::decode(&record.spec.content.0[..]).unwrap_or_default(), request);
     }
 }
 
@@ -103,15 +104,14 @@ fn write(view: &View, stack: &str, removed: &[Arc<Service>], sent: &[u8]) -> v1:
     v1::ApplyRequest {
         changes: networks.chain(services).map(|change| v1::ClusterChange { change: Some(change) }).collect(),
         safeguards: safeguards.collect(),
-        dry_run: false,
+        ..v1::ApplyRequest::default()
     }
 }
 
 /// Gives the services that a request creates their recorded specs and safeguards.
-fn restore(record: &[u8], request: &mut v1::ApplyRequest) {
+pub(super) fn restore(record: v1::ApplyRequest, request: &mut v1::ApplyRequest) {
     let name =
         |create: &v1::CreateServiceRequest| Some(create.spec.as_ref()?.annotations.as_ref()?.name.clone());
-    let record = v1::ApplyRequest::decode(record).unwrap_or_default();
     for recorded in record.changes.into_iter().filter_map(|one| one.change) {
         let Change::CreateService(recorded) = recorded else { continue };
         for change in request.changes.iter_mut().filter_map(|one| one.change.as_mut()) {

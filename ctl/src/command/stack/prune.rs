@@ -1,0 +1,95 @@
+//! The end of a deploy: reports the removals that follow when its services have succeeded.
+
+use std::time::Duration;
+
+use swarm_stack::plan::Step;
+use swarm_types::stack::{Removal, RemovalKind};
+
+use super::prepare::{Finisher, Prepared};
+use super::{change, record, removal};
+use crate::client::Client;
+use crate::error::{Failure, Outcome};
+use crate::output;
+use crate::progress::WaitFlags;
+
+/// Time for which a deploy without such removals waits for its record, so that the next command finds the result there.
+const RECORDED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Returns the name of the network that a step removes.
+pub(super) fn network(step: &Step) -> Option<&String> {
+    if let Step::RemoveNetwork(name) = step { Some(name) } else { None }
+}
+
+/// True if a step is a removal that the transaction has not made.
+pub(super) fn is_later(step: &Step, waiting: &[Removal]) -> bool {
+    match step {
+        Step::RemoveService(old) => waiting.iter().any(|one| one.id == old.id.as_str()),
+        Step::RemoveData(kind, name) => {
+            waiting.iter().any(|one| one.kind == RemovalKind::Data(*kind) && one.name == *name)
+        }
+        _ => network(step).is_some(),
+    }
+}
+
+/// Returns the removals that the managers have put off, and prints their warnings: nobody gets those later.
+pub(super) async fn waiting(stack: &str, prepared: &Prepared, client: &Client) -> Outcome<Vec<Removal>> {
+    let steps = &prepared.plan.steps;
+    let removes = steps.iter().any(|step| step.is_removal() || network(step).is_some());
+    if matches!(prepared.finisher, Finisher::Client(_)) || !removes {
+        return Ok(Vec::new());
+    }
+    let deploy = record::deploy(stack, prepared.plan.number, client).await?;
+    let waiting =
+        Vec::from_iter(deploy.into_iter().flat_map(|deploy| deploy.removals).filter(|one| !one.is_done));
+    let services =
+        steps.iter().filter(|step| matches!(step, Step::RemoveService(_)) && is_later(step, &waiting));
+    let changes = Vec::from_iter(services.map(change::wire));
+    // It fails if the managers have made them meanwhile.
+    if !changes.is_empty()
+        && let Ok(answer) = change::apply(client, changes, true).await
+    {
+        client.warnings.print(&answer.warnings);
+    }
+    Ok(waiting)
+}
+
+/// Waits for the end of a deploy whose services have succeeded. With `--detach`, only names the removals that are left.
+pub(super) async fn finish(
+    stack: &str,
+    prepared: &Prepared,
+    waiting: &[Removal],
+    wait: &WaitFlags,
+    client: &Client,
+) -> Outcome {
+    let plan = &prepared.plan;
+    let print = |one: &Removal, when: &str| {
+        if !wait.quiet {
+            output::line(&format!("Removing {} {}{when}", one.kind.as_str(), one.name));
+        }
+    };
+    match &prepared.finisher {
+        Finisher::Client(own) if !own.finish(plan, wait, client).await? => return Ok(()),
+        Finisher::Managers(_) if wait.detach => {
+            waiting.iter().for_each(|one| print(one, " when the deploy has succeeded"));
+            return Ok(());
+        }
+        Finisher::Managers(_) if !waiting.is_empty() => {
+            let deploy = tokio::select! {
+                deploy = record::finished(stack, plan.number, client) => deploy?,
+                _ = tokio::signal::ctrl_c() => return Err(Failure::Exit(130)),
+            };
+            let is_news =
+                |one: &&Removal| one.kind != RemovalKind::Network && waiting.iter().any(|it| it.id == one.id);
+            deploy.removals.iter().filter(is_news).for_each(|one| print(one, ""));
+        }
+        Finisher::Managers(_) if plan.steps.is_empty() => {}
+        Finisher::Managers(_) => {
+            // The services have decided the exit code.
+            let _result =
+                tokio::time::timeout(RECORDED_WITHIN, record::finished(stack, plan.number, client)).await;
+        }
+        Finisher::Client(_) => {}
+    }
+    let networks = Vec::from_iter(plan.steps.iter().filter_map(network).cloned());
+    if networks.is_empty() { Ok(()) } else { removal::networks(client, stack, networks, wait).await }
+}
