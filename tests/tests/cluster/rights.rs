@@ -516,3 +516,44 @@ async fn managers_write_and_read_the_record_of_pruned_services() {
     let after = admin.get_service(get()).await.unwrap().into_inner().entry.unwrap().service.unwrap();
     assert_eq!((after.spec, after.stack_scoped), (before.spec, true));
 }
+
+#[tokio::test]
+async fn the_record_of_a_stack_is_limited_and_redacted_as_its_services_are() {
+    use prost::Message;
+    use v1::cluster_change::Change;
+    let cluster = Cluster::with(1, 0, patient()).await;
+    let (leader, mut admin) = (cluster.leader().await, cluster.any().control());
+    let client =
+        async |rights| ControlClient::new(connect(&cluster, &leader, &user(&cluster, rights).await).await);
+    let deploy = |stack: &str, number, change| v1::ApplyRequest {
+        changes: vec![v1::ClusterChange { change: Some(change) }],
+        intent: Some(v1::StackIntent { stack: stack.into(), number, ..Default::default() }),
+        ..Default::default()
+    };
+    let mut service = web("shop");
+    let container = service.spec.as_mut().unwrap().task.as_mut().unwrap().container.as_mut().unwrap();
+    container.env.push("PASSWORD=MARK".into());
+    admin.apply(deploy("shop", 1, Change::CreateService(service))).await.unwrap();
+    let prune = Change::RemoveService(v1::RemoveServiceRequest { reference: "shop_web".into() });
+    admin.apply(deploy("shop", 2, prune)).await.unwrap();
+
+    let configs = v1::ListDataRequest { kind: v1::DataKind::Config.into(), ..Default::default() };
+    for (rights, expected) in [
+        ("operator,stack=shop", [true, true]),
+        ("viewer", [true, false]),
+        ("operator,stack=blog", [false, false]),
+    ] {
+        let mut control = client(rights).await;
+        let record = control.list_stacks(v1::ListStacksRequest::default()).await.unwrap().into_inner();
+        let derived = control.list_data(configs).await.unwrap().into_inner();
+        for answer in [record.encode_to_vec(), derived.encode_to_vec()] {
+            let found = ["shop_web", "MARK"].map(|word| String::from_utf8_lossy(&answer).contains(word));
+            assert_eq!(found, expected, "{rights}");
+        }
+    }
+    let foreign = client("operator,stack=blog")
+        .await
+        .apply(deploy("shop", 3, Change::CreateService(web("blog"))))
+        .await;
+    assert_eq!(foreign.unwrap_err().code(), Code::PermissionDenied);
+}

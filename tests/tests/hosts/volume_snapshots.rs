@@ -267,6 +267,30 @@ fn a_release_that_destroys_data_is_rolled_back_with_it() {
     h.end();
 }
 
+#[test]
+fn data_returns_to_the_time_before_the_first_of_several_failed_deploys() {
+    let h = Hosts::patient(1, 0);
+    let file = h.scratch().join("compose.yaml");
+    let deploy = |release: &str, step: &str| {
+        std::fs::write(&file, SHOP.replace("NUMBER", release).replace("STEP", step)).unwrap();
+        h.ctl("m1", &format!("stack deploy -c {} shop", file.display())).code
+    };
+    let fail_three_times =
+        || (0..3).for_each(|_| assert_eq!(deploy("two", "echo x >> /data/rows; false"), 1));
+    assert_eq!(deploy("one", "echo a > /data/rows"), 0);
+    fail_three_times();
+    let output = h.ctl("m1", "stack rollback --data --yes shop");
+    assert!(output.code == 0 && output.err.contains("state before deploy 2, "), "{output}");
+    assert_eq!(h.ok("m1", "exec shop_web.1 sh -c 'echo $RELEASE; cat /data/rows'"), "one\na\n");
+    h.refused("m1", "stack rollback --data --yes shop", "no volume has a snapshot");
+
+    fail_three_times();
+    let first = h.rows("m1", "stack history shop").into_iter().find(|row| row["Deploy"] == "5").unwrap();
+    h.ok("m1", &format!("volume snapshot --rm {} shop_data", first["Snapshots"][0]["ID"].as_str().unwrap()));
+    h.refused("m1", "stack rollback --data --yes shop", "its snapshot has expired, or was removed");
+    h.end();
+}
+
 fn volumes_that_were_saved_together_are_restored_together(h: &Hosts) {
     let mounts = "--mount source=va,target=/a --mount source=vb,target=/b";
     let script = "cat /a/f /b/f > /tmp/found; sleep 1000";
