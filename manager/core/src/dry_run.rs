@@ -7,7 +7,7 @@
 //!
 //! A round is one report of all agents and one pass of the loops, so all containers start and stop equally fast. Jobs end,
 //! and data is copied, when nothing else is left to do. After that, time jumps to the next timer of a loop, as long as
-//! an update or a task waits for one.
+//! an update, a deploy or a task waits for one.
 
 mod agent;
 pub mod loss;
@@ -22,6 +22,7 @@ use std::time::Duration;
 use swarm_types::id::{IdSource, NodeId, Seed, ServiceId, TaskId};
 use swarm_types::node::Node;
 use swarm_types::service::{Service, UpdateState};
+use swarm_types::stack::Stack;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
@@ -256,7 +257,8 @@ impl DryRun {
         let tasks = self.services.iter().flat_map(|id| view.tasks_of_service(id));
         let of_tasks = tasks.filter_map(|task| task_waits_until(task));
         let of_updates = view.services().filter_map(|service| update_waits_until(&view, service));
-        let until = of_tasks.chain(of_updates).chain(of_volumes).max();
+        let of_deploys = view.stacks().filter_map(|stack| removals_wait_until(&view, stack));
+        let until = of_tasks.chain(of_updates).chain(of_deploys).chain(of_volumes).max();
         if until.is_none_or(|until| at.max(self.now) > until) {
             return false;
         }
@@ -276,9 +278,20 @@ fn update_waits_until(view: &View, service: &Service) -> Option<Timestamp> {
     if !is_updating(service) && !view.cluster().is_some_and(|cluster| cluster.rebalancing.is_requested) {
         return None;
     }
+    Some(settles_at(view, service))
+}
+
+/// Does the same for the removals that follow a deploy.
+fn removals_wait_until(view: &View, stack: &Stack) -> Option<Timestamp> {
+    let deploy = stack.open_deploy().filter(|_| stack.waiting_removals().next().is_some())?;
+    let services = deploy.services.iter().filter_map(|member| view.service(&member.id));
+    services.map(|service| settles_at(view, service)).max()
+}
+
+fn settles_at(view: &View, service: &Service) -> Timestamp {
     let changes = view.tasks_of_service(&service.id).map(|task| task.meta.updated_at);
     let last = changes.fold(service.meta.updated_at, Timestamp::max);
-    Some(last.plus(policy(service).delay).plus(policy(service).watch()).plus(MARGIN))
+    last.plus(policy(service).delay).plus(policy(service).watch()).plus(MARGIN)
 }
 
 fn is_updating(service: &Service) -> bool {

@@ -20,6 +20,7 @@ use super::*;
 use crate::context::Context;
 use crate::control::apply::{Command, NamedNetworks};
 use crate::control::{Denied, history, stack_limit};
+use crate::dry_run::DryRun;
 use crate::store::Draft;
 use crate::testbed::{Loops, Testbed};
 
@@ -329,4 +330,28 @@ fn a_removal_that_waits_needs_the_same_rights_as_one_that_does_not() {
         let refusal = stack_limit::check(&draft, &"operator,stack=shop".parse().unwrap()).unwrap_err();
         assert!(refusal.contains("would change another stack"), "{web}: {refusal}");
     }
+}
+
+#[test]
+fn a_dry_run_shows_the_removals_that_follow_a_deploy() {
+    let world = first(&["old o:1"]);
+    let mut run = DryRun::new(world.view(), world.now, swarm_types::id::Seed(3));
+    run.write(|draft, ctx| apply(draft, &request(&world, &["new n:1 step"]), ctx)).unwrap();
+    let steps = run.finish(&|| true).steps;
+    let last = steps.last().unwrap();
+    assert_eq!((last.action.as_str(), last.name().as_str()), ("stop", "old.1"));
+}
+
+#[test]
+fn a_deploy_that_only_lacks_nodes_is_a_return_point() {
+    let mut world = first(&["web w:1", "gpu g:1"]);
+    let mut second = request(&world, &["web w:2", "gpu g:1"]);
+    let Command::UpdateService { spec: gpu, .. } = &mut second.commands[1] else { unreachable!() };
+    gpu.spec.mode = swarm_types::service::Mode::Replicated { replicas: 2 };
+    Arc::make_mut(&mut gpu.spec.task).placement.max_replicas_per_node = 1;
+    submit(&mut world, &second).unwrap();
+    world.settle(MINUTE);
+    deploy(&mut world, &["web broken:1", "gpu g:1"]);
+    assert_eq!(states(&world), [Succeeded, Failed, Failed]);
+    assert_eq!(record(&world).return_point.as_ref().unwrap().deploy, 2);
 }
