@@ -1,6 +1,7 @@
 //! The rules about whole deploys: their removals, their record, and the data to which a rollback returns. No client of the
 //! model outlives its transaction, so all that follows is the work of the managers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::stack::record_of;
@@ -92,15 +93,17 @@ impl Model {
 
     /// Checks a task that has got its node. `before`: the state until then.
     pub(super) fn check_writers(&self, before: &View, task: &Task) {
-        let is_step = Step::of(&task.service).is_some();
-        let is_removed_writer = |old: &&std::sync::Arc<Task>| {
-            is_worker(&old.service_annotations.name) && self.world.view().service(&old.service).is_none()
+        let (is_step, view) = (Step::of(&task.service).is_some(), self.world.view());
+        let is_earlier_writer = |old: &&Arc<Task>| {
+            let is_replaced =
+                if is_step { view.service(&old.service).is_none() } else { old.service != task.service };
+            is_worker(&old.service_annotations.name) && is_replaced
         };
-        let mut removed = before.tasks().filter(is_removed_writer);
+        let mut earlier = before.tasks().filter(is_earlier_writer);
         let applies = self.file.variant.has_writer && (is_step || is_worker(&task.service_annotations.name));
         let is_alone =
-            !applies || removed.all(|old| !old.is_live() || old.status.state < TaskState::Assigned);
-        self.check_if(applies, is_alone, "a removed writer stops before its successor and before any step");
+            !applies || earlier.all(|old| !old.is_live() || old.status.state < TaskState::Assigned);
+        self.check_if(applies, is_alone, "a renamed writer stops before its successor and before any step");
     }
 
     pub(super) fn check_record(&self) {
