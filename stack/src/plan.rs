@@ -23,7 +23,7 @@ use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
 use swarm_types::service::Service;
-use swarm_types::stack::{RemovalKind, Stack};
+use swarm_types::stack::Stack;
 use swarm_types::volume::{Volume, VolumeSpec};
 
 use crate::specs::{External, NAMESPACE_LABEL, StackService, StackSpec};
@@ -186,7 +186,7 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
     }
     // They come first, so that they release what only one service can have.
     let removals = if prune { prune::services(stack, cluster) } else { Vec::new() };
-    plan.is_new_deploy = !removals.is_empty() || takes_back_removal(stack, cluster);
+    plan.is_new_deploy = !removals.is_empty() || prune::takes_back_removal(stack, cluster);
     plan.steps.extend(removals);
     services(stack, cluster, &mut plan);
     number(&mut plan, last_deploy(&stack.name, cluster));
@@ -194,20 +194,6 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         prune::objects(stack, cluster, &mut plan);
     }
     Ok(plan)
-}
-
-/// True if the last deploy has yet to remove an object that is in the files again. Only another deploy can prevent that.
-fn takes_back_removal(stack: &StackSpec, cluster: &Cluster) -> bool {
-    cluster.record.iter().flat_map(Stack::waiting_removals).any(|removal| {
-        let is_it = |name: &str| name.eq_ignore_ascii_case(&removal.name);
-        match removal.kind {
-            RemovalKind::Service => stack.services.iter().any(|one| is_it(&one.spec.annotations.name)),
-            RemovalKind::Data(kind) => {
-                stack.data.iter().any(|(own, one)| *own == kind && is_it(&one.annotations.name))
-            }
-            RemovalKind::Network => stack.networks.iter().any(|one| is_it(&one.annotations.name)),
-        }
-    })
 }
 
 fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String> {

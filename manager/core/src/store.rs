@@ -10,6 +10,7 @@ mod event;
 pub(crate) mod handover;
 mod index;
 mod objects;
+mod refused;
 #[allow(clippy::module_inception)]
 mod store;
 mod table;
@@ -20,7 +21,8 @@ pub use draft::{Checkpoint, Draft};
 pub use event::{Event, Object};
 pub use index::SlotKey;
 pub use objects::{Record, records};
-pub use store::{Refused, Store};
+pub use refused::Refused;
+pub use store::Store;
 pub use transaction::{Change, KeptVersions, Key, SpecSource, Transaction};
 pub use view::View;
 

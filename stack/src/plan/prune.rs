@@ -5,7 +5,7 @@ use std::fmt;
 
 use swarm_types::data::DataKind;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
-use swarm_types::stack::Stack;
+use swarm_types::stack::{RemovalKind, Stack};
 
 use super::rollback::return_point;
 use super::{Cluster, Plan, Step, is_of};
@@ -60,6 +60,20 @@ pub(super) fn leftovers<'a>(stack: &'a StackSpec, cluster: &'a Cluster) -> impl 
     cluster.services_of(&stack.name).filter(|old| {
         let name = &old.spec.annotations.name;
         !stack.services.iter().any(|new| new.spec.annotations.name.eq_ignore_ascii_case(name))
+    })
+}
+
+/// True if the last deploy has yet to remove an object that is in the files again. Only another deploy can prevent that.
+pub(super) fn takes_back_removal(stack: &StackSpec, cluster: &Cluster) -> bool {
+    cluster.record.iter().flat_map(Stack::waiting_removals).any(|removal| {
+        let is_it = |name: &str| name.eq_ignore_ascii_case(&removal.name);
+        match removal.kind {
+            RemovalKind::Service => stack.services.iter().any(|one| is_it(&one.spec.annotations.name)),
+            RemovalKind::Data(kind) => {
+                stack.data.iter().any(|(own, one)| *own == kind && is_it(&one.annotations.name))
+            }
+            RemovalKind::Network => stack.networks.iter().any(|one| is_it(&one.annotations.name)),
+        }
     })
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Prepared {
 /// The party that finishes a deploy.
 pub(super) enum Finisher {
     Managers(StackIntent),
-    Client(Unrecorded),
+    Client(Box<Unrecorded>),
 }
 
 impl Prepared {
@@ -91,7 +91,7 @@ pub(super) async fn prepare(
                 ..change::intent(&stack.name, Action::Deploy, plan.number)
             })
         }
-        false => Finisher::Client(Unrecorded::new(&removed, &stack.name, &mut plan, &cluster)),
+        false => Finisher::Client(Box::new(Unrecorded::new(&removed, &stack.name, &mut plan, &cluster))),
     };
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();

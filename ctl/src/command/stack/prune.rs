@@ -70,6 +70,9 @@ pub(super) async fn finish(
     match &prepared.finisher {
         Finisher::Client(own) if !own.finish(plan, wait, client).await? => return Ok(()),
         Finisher::Managers(_) if wait.detach => {
+            let is_marked =
+                |step: &&Step| network(step).is_some_and(|name| waiting.iter().all(|one| one.name != *name));
+            plan.steps.iter().filter(is_marked).filter(|_| !wait.quiet).for_each(change::print);
             waiting.iter().for_each(|one| print(one, " when the deploy has succeeded"));
             return Ok(());
         }
@@ -78,9 +81,9 @@ pub(super) async fn finish(
                 deploy = record::finished(stack, plan.number, client) => deploy?,
                 _ = tokio::signal::ctrl_c() => return Err(Failure::Exit(130)),
             };
-            let is_news =
+            let has_waited =
                 |one: &&Removal| one.kind != RemovalKind::Network && waiting.iter().any(|it| it.id == one.id);
-            deploy.removals.iter().filter(is_news).for_each(|one| print(one, ""));
+            deploy.removals.iter().filter(has_waited).for_each(|one| print(one, ""));
         }
         Finisher::Managers(_) if plan.steps.is_empty() => {}
         Finisher::Managers(_) => {

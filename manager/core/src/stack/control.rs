@@ -3,7 +3,7 @@
 //! Reads:   the same as their commands; the record of the stack.
 //! Writes:  the same as their commands; that record.
 //! Never:   waits for a result: [`super::finish`] does.
-//! Start:   [`apply`].
+//! Start:   [`apply()`].
 
 use swarm_types::stack::{DeployState, RemovedService, Stack};
 
@@ -46,7 +46,7 @@ pub enum Action {
     Remove,
 }
 
-/// Runs the commands of a request as [`apply::apply`] does. Returns a result for each, and then one for each service of the
+/// Runs the commands of a request as [`crate::control::apply::apply`] does. Returns a result for each, and then one for each service of the
 /// return point that a rollback restores.
 ///
 /// # Errors

@@ -263,9 +263,9 @@ pub(crate) fn awaited_holder<'a>(view: &'a View, spec: &ServiceSpec) -> Option<&
     }
     let is_leaving = |other: &&Arc<Service>| {
         // The allocator takes a port back one pass after the spec has lost it.
-        let is_asked =
+        let is_in_spec =
             |number| other.spec.endpoint.ports.iter().any(|own| [0, number].contains(&own.published));
-        let mut left = other.endpoint.ports.iter().filter(|port| !is_asked(port.published));
+        let mut left = other.endpoint.ports.iter().filter(|port| !is_in_spec(port.published));
         other.has_open_release() && takes_from(spec, other, Some(other.newest_spec()))
             || left.any(|port| spec.endpoint.ports.iter().any(|own| own.excludes(port)))
     };

@@ -162,10 +162,10 @@ fn replace_in_stack(sim: &mut Sim, is_calm: fn(&mut Sim) -> bool) {
         assert!(sim.run_while(PATIENCE_MS, condition) && sim.broken.is_none(), "{what}: {:?}", sim.broken);
     };
     for number in [1, 2] {
-        let (mut asked, mut dies_at) = (None, None);
+        let (mut request, mut dies_at) = (None, None);
         run("the deploy", &mut |sim| {
-            let asked = *asked.get_or_insert_with(|| sim.want(deploy(number)));
-            if sim.fate(asked) != Fate::Done {
+            let request = *request.get_or_insert_with(|| sim.want(deploy(number)));
+            if sim.fate(request) != Fate::Done {
                 return false;
             }
             if *dies_at.get_or_insert_with(|| sim.now_ms + sim.dice.below(7000)) <= sim.now_ms {

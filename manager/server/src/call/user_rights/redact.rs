@@ -73,19 +73,8 @@ fn of_settings(rpc: &str) -> Option<Rule> {
         "Control/ListServices" => {
             |s, m| edit(m, |r: &mut v1::ListServicesResponse| s.entries(&mut r.services))
         }
-        "Control/GetServiceHistory" => |s, m| {
-            edit(m, |r: &mut v1::GetServiceHistoryResponse| {
-                s.specs(
-                    r.versions.iter_mut().flat_map(|entry| &mut entry.version).flat_map(|one| &mut one.spec),
-                );
-            })
-        },
-        "Control/ListStacks" => |s, m| {
-            edit(m, |r: &mut v1::ListStacksResponse| {
-                let points = r.stacks.iter_mut().flat_map(|stack| &mut stack.return_point);
-                s.specs(points.flat_map(|point| &mut point.services).flat_map(|one| &mut one.spec));
-            })
-        },
+        "Control/GetServiceHistory" => |s, m| edit(m, |r| s.history(r)),
+        "Control/ListStacks" => |s, m| edit(m, |r: &mut v1::ListStacksResponse| s.stacks(&mut r.stacks)),
         "Control/GetTask" => |s, m| edit(m, |r: &mut v1::GetTaskResponse| s.tasks(&mut r.task)),
         "Control/ListTasks" => |s, m| edit(m, |r: &mut v1::ListTasksResponse| s.tasks(&mut r.tasks)),
         "Control/GetNetwork" => |s, m| {
@@ -212,6 +201,16 @@ impl Redactor {
             }
             spec.content = record.encode_to_vec().into();
         }
+    }
+
+    fn history(self, response: &mut v1::GetServiceHistoryResponse) {
+        let versions = response.versions.iter_mut().flat_map(|entry| &mut entry.version);
+        self.specs(versions.flat_map(|one| &mut one.spec));
+    }
+
+    fn stacks(self, all: &mut [v1::Stack]) {
+        let points = all.iter_mut().flat_map(|stack| &mut stack.return_point);
+        self.specs(points.flat_map(|point| &mut point.services).flat_map(|one| &mut one.spec));
     }
 
     fn entries<'a>(self, all: impl IntoIterator<Item = &'a mut v1::ServiceEntry>) {

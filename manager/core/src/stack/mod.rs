@@ -6,7 +6,7 @@
 //! Start:   [`control::apply`], [`finish::Deploys`].
 //!
 //! Files in reading order: `control.rs`, `record.rs`, `staging.rs`, `removal.rs`, `writer.rs`, `outcome.rs`, `finish.rs`,
-//! `released.rs`. In other crates: `types/src/stack.rs`, `manager/server/src/control_api/stack.rs`, `stack/src/plan.rs`.
+//! `released.rs`. In other crates: `types/src/stack/mod.rs`, `manager/server/src/control_api/stack.rs`, `stack/src/plan.rs`.
 
 pub mod control;
 pub mod finish;

@@ -1,6 +1,6 @@
 //! Stacks: the record of their deploys, and the state to which a rollback returns.
 //!
-//! Files in reading order: `writer.rs`, `released.rs`. In other crates: `manager/core/src/stack.rs`, `stack/src/plan.rs`.
+//! Files in reading order: `writer.rs`, `released.rs`. In other crates: `manager/core/src/stack/mod.rs`, `stack/src/plan.rs`.
 
 pub mod released;
 pub mod writer;
