@@ -32,8 +32,8 @@ const HEADER_BYTES: usize = 5;
 /// Beginning of a request about configs; the same calls without it are about secrets.
 const CONFIGS: &[u8] = &[8, 1];
 
-/// Tag of the first field that releases do not have, 100, of a request for tasks. They ignore it.
-const LATER_FIELD: &[u8] = &[0xa0, 0x06];
+/// Tags of the first fields that releases do not have, and ignore: 100 of a request for tasks, 1400 of one for secrets or configs.
+const LATER_FIELDS: [&[u8]; 2] = [&[0xa0, 0x06], &[0xc0, 0x57]];
 
 /// A server that answers calls with the files in a directory.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl<const IS_LOCAL: bool> Service<Request<Body>> for Manager<IS_LOCAL> {
             let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
             let body = request.into_body().collect().await.unwrap().to_bytes();
             // A request is empty or has one text field. The field's number and length are not letters.
-            let end = body.windows(LATER_FIELD.len()).position(|bytes| bytes == LATER_FIELD);
+            let end = body.windows(2).position(|bytes| LATER_FIELDS.contains(&bytes));
             let body = body.slice(..end.unwrap_or(body.len()));
             let value: String =
                 body.iter().map(|byte| char::from(*byte)).filter(|c| c.is_ascii_graphic()).collect();

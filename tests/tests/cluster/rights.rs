@@ -531,8 +531,8 @@ async fn the_record_of_a_stack_is_limited_and_redacted_as_its_services_are() {
         ..Default::default()
     };
     let mut service = web("shop");
-    let container = service.spec.as_mut().unwrap().task.as_mut().unwrap().container.as_mut().unwrap();
-    container.env.push("PASSWORD=MARK".into());
+    let labels = &mut service.spec.as_mut().unwrap().annotations.as_mut().unwrap().labels;
+    labels.insert("traefik.http.middlewares.a.basicauth.users".into(), "ann:{SHA}MARK".into());
     admin.apply(deploy("shop", 1, Change::CreateService(service))).await.unwrap();
     let prune = Change::RemoveService(v1::RemoveServiceRequest { reference: "shop_web".into() });
     admin.apply(deploy("shop", 2, prune)).await.unwrap();
