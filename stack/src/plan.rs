@@ -186,7 +186,8 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
     }
     // They come first, so that they release what only one service can have.
     let removals = if prune { prune::services(stack, cluster) } else { Vec::new() };
-    plan.is_new_deploy = !removals.is_empty() || prune::takes_back_removal(stack, cluster);
+    plan.is_new_deploy = removals.iter().any(|step| !prune::is_waiting(step, cluster))
+        || prune::takes_back_removal(stack, cluster);
     plan.steps.extend(removals);
     services(stack, cluster, &mut plan);
     number(&mut plan, last_deploy(&stack.name, cluster));

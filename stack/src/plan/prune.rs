@@ -63,6 +63,12 @@ pub(super) fn leftovers<'a>(stack: &'a StackSpec, cluster: &'a Cluster) -> impl 
     })
 }
 
+/// True if the last deploy is already going to remove this service, as when a cancelled job is run again.
+pub(super) fn is_waiting(step: &Step, cluster: &Cluster) -> bool {
+    let mut waiting = cluster.record.iter().flat_map(Stack::waiting_removals);
+    matches!(step, Step::RemoveService(old) if waiting.any(|removal| removal.id == old.id.as_str()))
+}
+
 /// True if the last deploy has yet to remove an object that is in the files again. Only another deploy can prevent that.
 pub(super) fn takes_back_removal(stack: &StackSpec, cluster: &Cluster) -> bool {
     cluster.record.iter().flat_map(Stack::waiting_removals).any(|removal| {

@@ -77,7 +77,11 @@ fn of_service(
     }
     let since = Since { version: deploy.attempted_after, at: deploy.attempted_at };
     let (rollout, changes_at) = rollout::read(view, service, since, now);
-    let is_earlier = |cause| !member.is_changed && matches!(cause, Cause::RolledBack | Cause::PreDeploy);
+    // The update of a superseded deploy may fail later. This one has relied on it then.
+    let was_rolled_back = service.update_status.as_ref().is_some_and(|status| status.started_at <= since.at);
+    let is_earlier = |cause| {
+        !member.is_changed && was_rolled_back && matches!(cause, Cause::RolledBack | Cause::PreDeploy)
+    };
     match rollout {
         Rollout::InProgress => Verdict::Open(changes_at),
         Rollout::Failed(failure) if !is_earlier(failure.cause) => {

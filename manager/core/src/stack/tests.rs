@@ -355,3 +355,24 @@ fn a_deploy_that_only_lacks_nodes_is_a_return_point() {
     assert_eq!(states(&world), [Succeeded, Failed, Failed]);
     assert_eq!(record(&world).return_point.as_ref().unwrap().deploy, 2);
 }
+
+#[test]
+fn a_deploy_fails_with_the_update_that_it_has_taken_over() {
+    let mut world = first(&["web w:1", "old o:1"]);
+    let mut second = request(&world, &["web broken:1 step"]);
+    let Command::UpdateService { spec: web, .. } = &mut second.commands[1] else { unreachable!() };
+    web.spec.update.failure_action = swarm_types::task::policy::FailureAction::Rollback;
+    submit(&mut world, &second).unwrap();
+    world.passes();
+    steps(&world).iter().for_each(|task| world.set_task(task, TaskState::Complete));
+    world.passes();
+    let mut third = request(&world, &["web broken:1 step"]);
+    third.commands.truncate(1);
+    submit(&mut world, &third).unwrap();
+    world.now = world.now.plus(Duration::from_millis(1));
+    world.settle(MINUTE);
+    assert_eq!(
+        (placed(&world).as_str(), states(&world)),
+        ("old=o:1 web=w:1", vec![Succeeded, Superseded, Failed])
+    );
+}

@@ -81,7 +81,13 @@ async fn a_service_that_returns_to_the_files_is_not_removed_by_the_deploy_before
     let mut stack = Stack::new(&cluster, "shop".into());
     let broken = "new: {image: 'broken:1', deploy: *deploy}";
     stack.deploy(&file(1, OLD), "--prune").await.unwrap();
-    stack.deploy(&file(2, broken), "--prune").await.unwrap_err();
+    for _ in 0..2 {
+        stack.deploy(&file(2, broken), "--prune").await.unwrap_err();
+    }
+    assert!(
+        stack.history().await.ends_with("\n2:failed:~new ~web -old (pending)\n"),
+        "a repeat is the same deploy"
+    );
     stack.deploy(&file(2, &format!("{broken}, {OLD}")), "--prune --detach").await.unwrap();
     cluster.hosts.iter().for_each(|host| host.executor.script("broken:1", Default::default()));
     stack.wait_for_record().await;
