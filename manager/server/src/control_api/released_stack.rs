@@ -38,7 +38,7 @@ pub(super) fn translate(
     intent
 }
 
-/// False until a newer client has deployed to an upgraded cluster. The first record raises its feature level for good, and most
+/// False until a newer client has deployed to an upgraded cluster. The first record raises its feature level permanently, and most
 /// of these clients would not show the warning.
 fn may_record(view: &View) -> bool {
     let is_new = view.cluster().is_some_and(|cluster| cluster.founder_level >= LEVEL);
