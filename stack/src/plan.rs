@@ -190,6 +190,7 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         || prune::takes_back_removal(stack, cluster);
     plan.steps.extend(removals);
     services(stack, cluster, &mut plan);
+    plan.is_new_deploy |= rollback::accepts_failure(&stack.name, cluster, &plan.steps);
     number(&mut plan, last_deploy(&stack.name, cluster));
     if prune {
         prune::objects(stack, cluster, &mut plan);

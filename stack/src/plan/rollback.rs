@@ -4,7 +4,7 @@ use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::{DeployState, Stack};
 
-use super::{Cluster, released};
+use super::{Cluster, Step, released};
 
 /// Change that returns a service to its state before the last deploy.
 #[derive(Debug, Clone, Copy)]
@@ -54,6 +54,16 @@ pub fn is_undone(stack: &str, cluster: &Cluster, good: u64) -> bool {
     let in_config = released::find(stack, cluster).and_then(released::to_restore);
     recorded.chain(in_config).all(|deploy| deploy <= good)
         && changed_after(stack, cluster, good).next().is_none()
+}
+
+/// True if the last deploy has failed, nothing is left of it, and the files no longer request it. They are a new deploy then,
+/// although no service changes: otherwise that failure would remain the result of the stack.
+pub(super) fn accepts_failure(stack: &str, cluster: &Cluster, steps: &[Step]) -> bool {
+    let Some(last) = cluster.record.as_ref().and_then(|record| record.deploys.last()) else { return false };
+    last.state == DeployState::Failed
+        && last.services.iter().any(|service| service.is_changed)
+        && is_undone(stack, cluster, last.number.saturating_sub(1))
+        && !steps.iter().any(|step| matches!(step, Step::UpdateService { .. }))
 }
 
 /// Returns the changes that undo the deploys after `good`, except for their removals.

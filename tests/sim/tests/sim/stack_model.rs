@@ -98,6 +98,7 @@ impl Model {
             self.wait(Duration::from_secs(1));
         }
         self.take(("last good file", step::deploy_last_good), SETTLED);
+        self.check_result_of_good_file();
         self.take(("scale to 3", |model| step::scale(model, 3)), SETTLED);
         self.check(self.has_converged(), "the good file converges");
         let names = self.world.served();
@@ -224,6 +225,15 @@ fn crash_loops_keep_their_verdict() {
 fn a_release_that_is_rolled_back_and_repeated_waits_again() {
     for variant in 0..4 {
         run_named(variant, &["break api", "roll back web", "repeat the deploy"]);
+    }
+}
+
+#[test]
+fn the_good_file_is_a_new_deploy_if_nothing_is_left_of_the_failed_one() {
+    for variant in 0..8 {
+        run_named(variant, &["break migrate", "rotate the secret"]);
+        run_named(variant, &["break web", "roll back web"]);
+        run_named(variant, &["break api"]);
     }
 }
 

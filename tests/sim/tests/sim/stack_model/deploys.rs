@@ -106,6 +106,14 @@ impl Model {
         self.check_if(applies, is_alone, "a renamed writer stops before its successor and before any step");
     }
 
+    pub(super) fn check_result_of_good_file(&self) {
+        let view = self.world.view();
+        let deploys = &record_of(&view, STACK).unwrap().deploys;
+        let has_ended_well =
+            matches!(deploys.last().unwrap().state, DeployState::Succeeded | DeployState::Undone);
+        self.check(has_ended_well, &format!("no failure is shown after the good file\n{deploys:?}"));
+    }
+
     pub(super) fn check_record(&self) {
         let view = self.world.view();
         let deploys = &record_of(&view, STACK).unwrap().deploys;
