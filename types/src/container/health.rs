@@ -35,13 +35,18 @@ pub enum HealthTest {
 }
 
 impl HealthTest {
-    /// Parses Docker's notation: `["CMD", …]`, `["CMD-SHELL", line]`, `["NONE"]` or an empty list.
+    /// Parses Docker's notation: `["CMD", …]`, `["CMD-SHELL", line, …]`, `["NONE"]` or an empty list.
     pub fn from_words(words: &[String]) -> Option<HealthTest> {
         match words {
             [] => Some(HealthTest::Inherit),
             [kind] if kind == "NONE" => Some(HealthTest::Off),
             [kind, rest @ ..] if kind == "CMD" && !rest.is_empty() => Some(HealthTest::Exec(rest.to_vec())),
             [kind, line] if kind == "CMD-SHELL" => Some(HealthTest::Shell(line.clone())),
+            // Docker appends the other words to the arguments of the shell.
+            [kind, rest @ ..] if kind == "CMD-SHELL" && !rest.is_empty() => {
+                let shell = ["/bin/sh", "-c"].map(str::to_owned);
+                Some(HealthTest::Exec([&shell, rest].concat()))
+            }
             _ => None,
         }
     }
@@ -106,7 +111,9 @@ mod tests {
             let words = words(text);
             assert_eq!(HealthTest::from_words(&words).expect(text).to_words(), words);
         }
-        for text in ["CMD", "CMD-SHELL", "CMD-SHELL|a|b", "curl|x"] {
+        let with_arguments = HealthTest::from_words(&words("CMD-SHELL|pg_isready|-d|shop"));
+        assert_eq!(with_arguments, Some(HealthTest::Exec(words("/bin/sh|-c|pg_isready|-d|shop"))));
+        for text in ["CMD", "CMD-SHELL", "curl|x"] {
             assert_eq!(HealthTest::from_words(&words(text)), None, "{text}");
         }
     }
