@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use swarm_types::text::{decimal, size};
 
 use crate::metrics::Settings as MetricsSettings;
@@ -121,6 +121,18 @@ pub(crate) enum LogFormat {
 }
 
 impl Args {
+    /// Parses the command line and the environment, in which an empty variable counts as not set. Exits after an error.
+    pub(crate) fn read() -> Args {
+        let is_empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());
+        let command = Args::command().mut_args(|arg| {
+            match arg.get_env().map(ToOwned::to_owned).is_some_and(is_empty) {
+                true => arg.env(None),
+                false => arg,
+            }
+        });
+        Args::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    }
+
     /// Returns the labels; of several with the same key, the last.
     pub(crate) fn engine_labels(&self) -> BTreeMap<String, String> {
         self.labels.iter().cloned().collect()
@@ -211,8 +223,6 @@ mod reference;
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -45,7 +45,7 @@ mod worker_port;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 
@@ -73,7 +73,7 @@ pub fn main() -> ExitCode {
         Some(word) if word == self_test::ARGUMENT => return self_test::process_main(words),
         _ => {}
     }
-    let args = args::Args::parse();
+    let args = args::Args::read();
     if args.check_host {
         return host_check::main();
     }

@@ -164,6 +164,16 @@ fn the_host_check_warns_of_missing_ca_certificates() {
 }
 
 #[test]
+fn an_empty_variable_counts_as_not_set() {
+    let help = String::from_utf8(Command::new(swarmd()).arg("--help").output().unwrap().stdout).unwrap();
+    let names = Vec::from_iter(help.split("[env: ").skip(1).filter_map(|rest| rest.split('=').next()));
+    assert!(names.contains(&"SWARMD_METRICS_ADDR"), "{help}");
+    let output =
+        Command::new(swarmd()).arg("--check-host").envs(names.iter().map(|name| (name, ""))).output();
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+}
+
+#[test]
 fn the_host_check_names_an_unprivileged_container() {
     let output = Command::new("unshare").arg("-Ur").arg(swarmd()).arg("--check-host").output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
