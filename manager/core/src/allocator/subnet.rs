@@ -24,6 +24,8 @@ use crate::store::View;
 const V6_SIZE: u8 = 64;
 /// Shortest prefix that a network gets for its services, so that a few stacks cannot take the whole pool.
 const LARGEST_SIZE: u8 = 18;
+/// Prefix length of the usual private network of a cloud.
+const SURROUNDINGS_SIZE: u8 = 16;
 /// The largest VXLAN network identifier: 24 bits.
 const LAST_VNI: u32 = (1 << 24) - 1;
 
@@ -146,18 +148,24 @@ fn settings(view: &View) -> ClusterSpec {
 }
 
 /// Degree to which new subnets avoid the prefixes that hosts use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Care {
-    /// Avoid all of them.
-    Everything,
-    /// Avoid only the addresses of hosts and resolvers. A site may route the whole pool elsewhere (such as 10.0.0.0/8)
-    /// and use little of it.
-    Addresses,
+#[derive(Debug, Clone, Copy)]
+struct Care {
+    /// True to avoid all prefixes, and not only the addresses of hosts and resolvers. A site may route the whole pool elsewhere
+    /// (such as 10.0.0.0/8) and use little of it.
+    avoids_prefixes: bool,
+    /// True to avoid the /16 around those addresses. A host knows only its own subnet of a cloud's network, and reaches the others by
+    /// its default route.
+    avoids_surroundings: bool,
 }
 
-/// Chooses a subnet that avoids everything that hosts use, or, if none is left, only their addresses.
-fn careful(choose: impl Fn(Care) -> Option<IpNet>) -> Option<IpNet> {
-    choose(Care::Everything).or_else(|| choose(Care::Addresses))
+/// Chooses a subnet with as much care as leaves one.
+fn careful(may_avoid_surroundings: bool, choose: impl Fn(Care) -> Option<IpNet>) -> Option<IpNet> {
+    let surroundings: &[bool] = if may_avoid_surroundings { &[true, false] } else { &[false] };
+    [true, false].into_iter().find_map(|avoids_prefixes| {
+        surroundings
+            .iter()
+            .find_map(|&avoids_surroundings| choose(Care { avoids_prefixes, avoids_surroundings }))
+    })
 }
 
 fn from_pools_v4(view: &View, spec: &NetworkSpec, size: Option<u8>) -> Result<IpNet, NoSubnet> {
@@ -167,7 +175,8 @@ fn from_pools_v4(view: &View, spec: &NetworkSpec, size: Option<u8>) -> Result<Ip
     // A mask length that the cluster was given holds for all networks.
     let size = size.filter(|_| settings.subnet_size == defaults::SUBNET_SIZE);
     let largest = size.map_or(settings.subnet_size, |size| size.clamp(LARGEST_SIZE, settings.subnet_size));
-    let chosen = careful(|care| {
+    // A pool that the user has chosen is meant to be used, also beside the hosts.
+    let chosen = careful(usual, |care| {
         if spec.ingress {
             let used = used(view, true, &[IpNet::V4(defaults::tunnel_net())], care);
             let usually = Some(defaults::ingress_subnet()).filter(|net| usual && is_free(&used, net));
@@ -197,7 +206,7 @@ pub(crate) fn address_pools(view: &View) -> Vec<IpNet> {
 
 fn from_pools_v6(view: &View) -> Result<IpNet, NoSubnet> {
     let pools: Vec<IpNet> = address_pools(view).into_iter().filter(|pool| pool.addr().is_ipv6()).collect();
-    let chosen = careful(|care| {
+    let chosen = careful(false, |care| {
         let used = used(view, false, &[], care);
         pools.iter().find_map(|pool| free_block(&used, pool, V6_SIZE))
     });
@@ -224,10 +233,11 @@ fn used(view: &View, v4: bool, others: &[IpNet], care: Care) -> RangeSet {
     let mut nets: BTreeSet<IpNet> = networks.chain(others.iter().copied()).collect();
     for node in view.nodes() {
         let site = &node.description.network.site;
-        nets.extend(
-            site::own_addrs(node).chain(site.iter().filter_map(SitePrefix::certain)).map(IpNet::from),
-        );
-        if care == Care::Everything {
+        for addr in site::own_addrs(node).chain(site.iter().filter_map(SitePrefix::certain)) {
+            let around = IpNet::new(addr, SURROUNDINGS_SIZE).ok().filter(|_| care.avoids_surroundings);
+            nets.insert(around.map_or(addr.into(), |net| net.trunc()));
+        }
+        if care.avoids_prefixes {
             nets.extend(site.iter().map(SitePrefix::whole));
         }
     }

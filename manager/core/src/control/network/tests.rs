@@ -421,25 +421,40 @@ fn chosen_subnets_hide_nothing_of_the_nodes_hosts() {
     }
     let mut world = founded_on(ClusterSpec::default(), &[near, resolver]);
     let id = world.create(spec("a", &[])).unwrap();
-    assert_eq!(world.subnets(id), ["10.0.2.0/24"], "behind 10.0.0.0/23");
+    assert_eq!(world.subnets(id), ["10.1.0.0/24"], "outside of the host's /16");
     // A node that joins later changes no network; new subnets avoid its prefixes.
     world
         .run(|d, _| {
             let mut node = testing::node("n2");
-            node.description.network.site = vec![site(SiteKind::Route, "10.0.2.0/23")];
+            node.description.network.site = vec![site(SiteKind::Route, "10.1.0.0/23")];
             d.put_node(node);
             Ok(())
         })
         .unwrap();
-    assert_eq!(world.subnets(id), ["10.0.2.0/24"]);
+    assert_eq!(world.subnets(id), ["10.1.0.0/24"]);
     let id = world.create(spec("b", &[])).unwrap();
-    assert_eq!(world.subnets(id), ["10.0.4.0/24"]);
+    assert_eq!(world.subnets(id), ["10.1.2.0/24"]);
     // Subnets from a user's pool avoid them too.
     let pools = vec!["20.20.0.0/16".parse().unwrap()];
     let settings = ClusterSpec { address_pools: pools, subnet_size: 26, ..ClusterSpec::default() };
     let ingress = |sites: &[SitePrefix]| ingress(&founded_on(settings.clone(), sites));
     assert_eq!(ingress(&[]), "20.20.192.0/18", "room for all tasks, however small other networks are");
     assert_eq!(ingress(&[site(SiteKind::Route, "20.20.240.0/20")]), "20.20.128.0/18");
+}
+
+#[test]
+fn only_a_chosen_pool_or_lack_of_space_puts_a_subnet_into_the_16_of_a_host() {
+    let first = |pool: &str, others: &[SitePrefix]| {
+        let settings = ClusterSpec { address_pools: vec![pool.parse().unwrap()], ..ClusterSpec::default() };
+        let mut world = founded_on(settings, &[&[site(SiteKind::Address, "10.0.1.11/24")], others].concat());
+        let id = world.create(spec("a", &[])).unwrap();
+        world.subnets(id).concat()
+    };
+    assert_eq!(first("10.0.0.0/8", &[site(SiteKind::Resolver, "10.1.0.2/32")]), "10.2.0.0/24");
+    assert_eq!(first("10.0.0.0/12", &[]), "10.0.0.0/24");
+    assert_eq!(first("10.0.0.0/8", &[site(SiteKind::Route, "10.0.0.0/8")]), "10.1.0.0/24");
+    let rest = Vec::from_iter((1..255).map(|second| site(SiteKind::Address, &format!("10.{second}.0.1/16"))));
+    assert_eq!(first("10.0.0.0/8", &rest), "10.0.0.0/24");
 }
 
 #[test]
