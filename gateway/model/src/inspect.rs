@@ -1,5 +1,6 @@
 //! JSON of objects for `inspect`, with Docker's field names and units (durations in nanoseconds).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
 use swarm_types::task::resources::{Requirements, Resources};
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Task, TaskSpec};
+use swarm_types::task::{ContainerStatus, Task, TaskSpec};
 
 use crate::{container, endpoint, extension, sent};
 
@@ -90,7 +91,7 @@ pub fn task(task: &Task, unfit: &[v1::NodeReason], networks: &[Network]) -> Valu
     status.insert("Message".into(), task.status.message.clone().into());
     text(&mut status, "Err", &task.status.err);
     text(&mut status, "Notice", &task.notice);
-    if let Some(container) = &task.status.container {
+    if let Some(container) = container_status(task).as_deref() {
         let health = container.health.as_ref().map(container::health_status);
         let without_userns = task.spec.container.privileges.userns.reason_for_none(container);
         let mut container = json!({
@@ -320,4 +321,14 @@ pub(crate) fn list(out: &mut Map<String, Value>, key: &str, values: &[String]) {
     if !values.is_empty() {
         out.insert(key.into(), values.into());
     }
+}
+
+/// Returns the container of a task. Docker has one in every state from `starting` on, and clients rely on that. Its ID is known
+/// before the node has reported it.
+pub fn container_status(task: &Task) -> Option<Cow<'_, ContainerStatus>> {
+    let state = task.status.state;
+    let container_id = || if state == TaskState::Starting { task.id.to_string() } else { String::new() };
+    let unreported = || ContainerStatus { container_id: container_id(), ..ContainerStatus::default() };
+    let reported = task.status.container.as_ref().map(Cow::Borrowed);
+    reported.or_else(|| (state >= TaskState::Starting).then(|| Cow::Owned(unreported())))
 }

@@ -60,6 +60,7 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     if create.cmd.is_empty() {
         return Err(Problem::invalid("No exec command specified"));
     }
+    let found = super::container::of_task::started(daemon, found).await;
     if !found.is_running() {
         let id = &found.container.container_id;
         return Err(Problem::new(StatusCode::CONFLICT, format!("container {id} is not running")));

@@ -75,6 +75,7 @@ mod slow_link;
 mod soak;
 mod ssh;
 mod stacks;
+mod starting_task;
 mod steady_load;
 mod task_access;
 mod tutorial;

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use http::StatusCode;
+use swarm_gateway_model::inspect::container_status;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use tokio::time::Instant;
 
 use super::{Found, NODE_LIMIT};
 use crate::api::all as read;
@@ -19,6 +21,9 @@ use crate::problem::{Outcome, Problem};
 pub(super) const LIST_LIMIT: Duration = Duration::from_secs(1);
 /// Most nodes that are called at the same time.
 const CONCURRENT_CALLS: usize = 32;
+/// Longest wait for the start of a container, and the time between two looks at it.
+const START_LIMIT: Duration = Duration::from_secs(5);
+const START_PAUSE: Duration = Duration::from_millis(20);
 const SIGKILL: i32 = 9;
 
 /// Returns the containers of this node's tasks, and on a manager also those of the other nodes.
@@ -51,9 +56,25 @@ fn as_process(mut task: Task) -> Task {
 
 /// A manager also passes calls for its own node through the leader, which audits them.
 fn found(task: Task, is_manager: bool) -> Option<Found> {
-    let container = task.status.container.clone().filter(|container| !container.container_id.is_empty())?;
+    let container =
+        container_status(&task).filter(|container| !container.container_id.is_empty())?.into_owned();
     let route = if is_manager { task.node } else { NodeId::default() };
     Some(Found { task, container, standalone: None, route })
+}
+
+/// Waits until the node has started the container of a task, which a client may know from a task that is `starting`. Returns it as
+/// it is if that takes too long.
+pub(in crate::api) async fn started(daemon: &Daemon, mut found: Found) -> Found {
+    let deadline = Instant::now() + START_LIMIT;
+    let is_created =
+        |found: &Found| found.standalone.is_none() && found.task.status.state < TaskState::Running;
+    while is_created(&found) && Instant::now() < deadline {
+        tokio::time::sleep(START_PAUSE).await;
+        let id = found.task.id;
+        let listed = tokio::time::timeout_at(deadline, of_node(daemon, found.route, vec![id])).await;
+        found = listed.ok().flatten().and_then(|mut listed| listed.remove(&id)?).unwrap_or(found);
+    }
+    found
 }
 
 /// Replaces the selected containers of other nodes by the description of their node, and drops those that it has removed.
@@ -82,7 +103,7 @@ pub(super) async fn describe(
     Ok(())
 }
 
-/// Returns the container of each task, if the node has one.
+/// Returns the container of each task, if the node has one. An empty id stands for this node.
 async fn of_node(
     daemon: &Daemon,
     node: NodeId,
@@ -94,8 +115,8 @@ async fn of_node(
     let mut all: BTreeMap<_, _> = tasks.into_iter().map(|id| (id, None)).collect();
     for task in read::<_, Task>(listed.containers).ok()? {
         // A node describes only its own tasks.
-        if let Some(place) = all.get_mut(&task.id).filter(|_| task.node == node) {
-            *place = found(task, true);
+        if let Some(place) = all.get_mut(&task.id).filter(|_| node.is_empty() || task.node == node) {
+            *place = found(task, !node.is_empty());
         }
     }
     Some(all)
