@@ -9,6 +9,8 @@ use tonic::Status;
 
 /// State of a listening socket in `/proc/net/tcp` (`TCP_LISTEN`).
 const LISTENS: &str = "0A";
+/// Docker's words, for which scripts look.
+const IN_USE: &str = "address already in use";
 /// Docker's daemon.
 const DOCKER: &str = "dockerd";
 /// TCP port on which that listens on every node of a swarm.
@@ -21,7 +23,7 @@ pub(crate) async fn docker_swarm(listen: u16, data_path: Option<u16>) -> Option<
         conflict(&used_ports(), listen, data_path)
     };
     let found = tokio::task::spawn_blocking(find).await.ok()??;
-    Some(format!("Docker runs in swarm mode on this host, and {found}"))
+    Some(format!("{IN_USE}: Docker runs in swarm mode on this host, and {found}"))
 }
 
 fn used_ports() -> UsedPorts {
@@ -38,7 +40,9 @@ pub(crate) async fn explained(error: io::Error, addr: &str) -> io::Error {
         Some(port) if error.kind() == io::ErrorKind::AddrInUse => {
             // Reads the open files of all processes.
             let found = tokio::task::spawn_blocking(move || text(holder(port), used_ports().free_tcp(port)));
-            found.await.map_or(error, |text| io::Error::new(io::ErrorKind::AddrInUse, text))
+            found
+                .await
+                .map_or(error, |text| io::Error::new(io::ErrorKind::AddrInUse, format!("{IN_USE}: {text}")))
         }
         _ => error,
     }
@@ -112,7 +116,10 @@ mod tests {
         let status = refusal("create a new cluster", &error);
         assert_eq!(status.code(), tonic::Code::FailedPrecondition);
         let message = status.message();
-        assert!(message.starts_with("create a new cluster: ") && message.contains(&own), "{message}");
+        assert!(
+            message.starts_with("create a new cluster: address already in use: ") && message.contains(&own),
+            "{message}"
+        );
         assert!(message.ends_with("choose another port with --listen-addr"), "{message}");
         let error = explained(io::ErrorKind::PermissionDenied.into(), &addr).await;
         assert_eq!(refusal("listen", &error).code(), tonic::Code::Internal);

@@ -194,7 +194,7 @@ pub(crate) async fn remove(daemon: &Daemon, call: &Call, name: &str) -> Outcome<
         let request = v1::RemoveOwnVolumeRequest { name: name.to_owned(), generation: 0 };
         return match daemon.own_node().remove_own_volume(request).await {
             Ok(_) => Ok(reply::empty(StatusCode::NO_CONTENT)),
-            Err(e) => Err(Problem::new(StatusCode::CONFLICT, e.message())),
+            Err(e) => Err(in_use(name, e.message())),
         };
     }
     if !daemon.info().await?.is_manager {
@@ -215,18 +215,17 @@ pub(crate) async fn remove(daemon: &Daemon, call: &Call, name: &str) -> Outcome<
         node: String::new(),
     };
     match daemon.control().remove_volume(request).await {
-        Err(e) if e.code() == tonic::Code::FailedPrecondition => {
-            // Clients look for Docker's words.
-            let message = e.message().replacen(
-                &format!("volume {name} is in use"),
-                &format!("remove {name}: volume is in use"),
-                1,
-            );
-            Err(Problem::new(StatusCode::CONFLICT, message))
-        }
+        Err(e) if e.code() == tonic::Code::FailedPrecondition => Err(in_use(name, e.message())),
         Err(e) if e.code() != tonic::Code::NotFound || !call.is_on("force") => Err(e.into()),
         Ok(_) | Err(_) => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }
+}
+
+/// Returns the refusal to remove a volume. Clients look for Docker's words.
+fn in_use(name: &str, why: &str) -> Problem {
+    let message =
+        why.replacen(&format!("volume {name} is in use"), &format!("remove {name}: volume is in use"), 1);
+    Problem::new(StatusCode::CONFLICT, message)
 }
 
 /// Removes unused volumes: anonymous ones, and with the filter `all` also named ones.

@@ -45,7 +45,7 @@ impl Node {
                      leaving erases its log and its keys. Use `--force` to leave anyway."
                 )));
             }
-            Phase::Locked(_) if !request.force => return Err(locked::refusal()),
+            Phase::Locked(_) if !request.force => return Err(locked::refusal_to_leave()),
             Phase::Pending(_) | Phase::Failed(_) | Phase::Member(_) | Phase::Locked(_) => {}
         }
         if let Phase::Pending(pending) = &*phase {

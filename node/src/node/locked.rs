@@ -25,6 +25,14 @@ pub(super) fn refusal() -> Status {
     Refusal::Locked.mark(Status::failed_precondition(LOCKED))
 }
 
+/// Returns the answer to `leave`.
+pub(super) fn refusal_to_leave() -> Status {
+    let text = format!(
+        "{LOCKED} If the key is lost, use `--force` to leave anyway, which erases this manager's state."
+    );
+    Refusal::Locked.mark(Status::failed_precondition(text))
+}
+
 /// A node without its keys: only its agent runs, and has no session.
 pub(super) struct LockedNode {
     record: NodeRecord,

@@ -90,7 +90,7 @@ async fn a_restarted_manager_waits_for_the_unlock_key() {
     assert!(refused.message().contains("\"swarmctl unlock\""), "{refused}");
     assert_eq!(info.error, refused.message());
     let refused = m1.local().leave(v1::LeaveRequest { force: false }).await.unwrap_err();
-    assert_eq!(info.error, refused.message());
+    assert!(refused.message().strip_prefix(&info.error).unwrap().contains("`--force`"), "{refused}");
     for wrong in ["", "SWMKEY-1-x", "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"] {
         assert_eq!(unlock(m1, wrong).await.unwrap_err().message(), WRONG);
     }

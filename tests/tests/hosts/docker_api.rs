@@ -178,6 +178,9 @@ fn of_one_node(h: &Hosts) {
         ok(h, host, "volume create kept");
         ok(h, host, "run --rm -v kept:/d demo:1 touch /d/x");
         assert_eq!(ok(h, host, "run --rm -v kept:/d demo:1 ls /d"), "x");
+        ok(h, host, "create --name user -v kept:/d demo:1");
+        refused(h, host, "volume rm kept", "remove kept: volume is in use");
+        ok(h, host, "rm user");
         ok(h, host, "volume rm kept");
         refused(h, host, "volume inspect kept", "such volume");
     }
