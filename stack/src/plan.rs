@@ -6,8 +6,10 @@
 //! `prune` selects what is removed, `refusal` finds changes that cannot be made, `rollback` undoes a deploy, and `released`
 //! serves stacks of which the managers have no record.
 
+mod collector;
 mod compare;
 mod equivalent;
+mod external;
 pub(crate) mod fields;
 mod prune;
 mod refusal;
@@ -64,6 +66,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Differences to the files that the deploy leaves as they are, with the reason.
     pub notes: Vec<String>,
+    /// Settings in the files that the user may not have, and that the deploy leaves out.
+    pub warnings: Vec<String>,
     /// Names of the services that need no change.
     pub unchanged: Vec<String>,
     /// Objects that are no longer in the files, and stay because a rollback needs them.
@@ -159,11 +163,11 @@ pub fn is_of(labels: &Labels, stack: &str) -> bool {
 /// External objects of the stack do not exist. All of them are listed.
 pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, Vec<String>> {
     let missing: Vec<String> =
-        stack.external.iter().filter_map(|external| missing(external, &stack.name, cluster)).collect();
+        stack.external.iter().filter_map(|one| external::missing(one, &stack.name, cluster)).collect();
     if !missing.is_empty() {
         return Err(missing);
     }
-    let mut plan = Plan { notes: new_volumes(&stack.external, cluster), ..Plan::default() };
+    let mut plan = Plan { notes: external::new_volumes(&stack.external, cluster), ..Plan::default() };
     for spec in &stack.networks {
         match cluster.network_named(&spec.annotations.name) {
             None => plan.steps.push(Step::CreateNetwork(spec.clone())),
@@ -196,48 +200,6 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         prune::objects(stack, cluster, &mut plan);
     }
     Ok(plan)
-}
-
-fn missing(external: &External, stack: &str, cluster: &Cluster) -> Option<String> {
-    let (noun, name, is_there, create) = match external {
-        External::Network(name) => {
-            let by_id = cluster.networks.iter().any(|network| network.id.as_str() == name);
-            ("network", name, by_id || cluster.network_named(name).is_some(), "network create")
-        }
-        // The first task that mounts it creates it, as in Docker.
-        External::Volume(_) => return None,
-        External::Data(kind, name) => {
-            let create = if *kind == DataKind::Secret { "secret create" } else { "config create" };
-            (kind.as_str(), name, cluster.data_named(*kind, name).is_some(), create)
-        }
-    };
-    // Such a user can use no other names.
-    let label = match name.starts_with(&format!("{stack}_")) {
-        true => format!("; a user who is limited to stacks must add `--label {NAMESPACE_LABEL}={stack}`"),
-        false if cluster.is_limited && !is_there => {
-            return Some(format!(
-                "{noun} {name:?} is declared as external, but could not be found: your certificate is limited to \
-                 stacks, and cannot use objects outside of them; have an admin deploy this stack, or remove it from the files"
-            ));
-        }
-        false => String::new(),
-    };
-    (!is_there).then(|| {
-        format!(
-            "{noun} {name:?} is declared as external, but could not be found: create it first (`swarmctl {create} {name}`){label}"
-        )
-    })
-}
-
-/// Returns a note for each external volume that does not exist yet.
-fn new_volumes(external: &BTreeSet<External>, cluster: &Cluster) -> Vec<String> {
-    let note = |external: &External| match external {
-        External::Volume(name) if cluster.volume_named(name).is_none() => Some(format!(
-            "volume {name} is declared as external and does not exist yet: the first task that mounts it creates it, empty"
-        )),
-        External::Volume(_) | External::Network(_) | External::Data(..) => None,
-    };
-    external.iter().filter_map(note).collect()
 }
 
 /// Returns a note if an existing network differs from the files: networks cannot be changed while tasks use them.
@@ -308,6 +270,9 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         let mut new = service.clone();
         let old =
             cluster.services_of(&stack.name).find(|old| old.spec.annotations.name.eq_ignore_ascii_case(name));
+        if cluster.is_limited {
+            plan.warnings.extend(collector::limit(&mut new.spec, old.map(|old| &old.spec)));
+        }
         let Some(old) = old else {
             plan.is_new_deploy = true;
             plan.steps.push(Step::CreateService(Box::new(new)));

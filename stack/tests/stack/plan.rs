@@ -543,3 +543,26 @@ fn a_limited_user_keeps_an_exemption_and_learns_why_a_network_is_missing() {
     let missing = plan(&stack(text), &cluster, false).unwrap_err();
     assert!(missing[0].contains("your certificate is limited to stacks"), "{missing:?}");
 }
+
+#[test]
+fn a_limited_user_deploys_without_a_collector_unless_an_admin_has_set_it() {
+    let file = |options: &str| {
+        stack(&format!(
+            "services: {{web: {{image: a, logging: {{driver: fluentd, options: {{{options}}}}}}}}}"
+        ))
+    };
+    let limited = |cluster: &Cluster, options: &str| {
+        let mut cluster = Cluster { is_limited: true, ..cluster.clone() };
+        let warnings = deploy(&mut cluster, &file(options)).warnings.len();
+        assert_eq!(steps(&plan(&file(options), &cluster, false).unwrap()), [""; 0], "{options}");
+        let log = &cluster.services[0].spec.task.container.log;
+        format!("{warnings} {} {:?}", log.name, log.options.values())
+    };
+    let mut cluster = Cluster::default();
+    assert_eq!(limited(&cluster, "fluentd-address: a, tag: t"), "1  []");
+    assert_eq!(limited(&cluster, "tag: t"), r#"0 fluentd ["t"]"#);
+    assert_eq!(deploy(&mut cluster, &file("fluentd-address: a")).warnings, [""; 0]);
+    assert_eq!(limited(&cluster, "fluentd-address: a, tag: t"), r#"0 fluentd ["a", "t"]"#);
+    assert_eq!(limited(&cluster, "fluentd-address: a, fluentd-async: 'true'"), r#"1 fluentd ["a"]"#);
+    assert_eq!(limited(&cluster, "fluentd-address: b"), "1  []");
+}

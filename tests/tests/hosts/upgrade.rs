@@ -1,6 +1,7 @@
 //! Upgrade of a cluster from each release to the current programs, node by node and under load: see
 //! `docs/compatibility.md`.
 
+mod accepted;
 mod cluster_update;
 mod data;
 mod every_setting;

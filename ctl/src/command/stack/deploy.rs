@@ -164,6 +164,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
         None => Default::default(),
     };
     prepared.warnings.print();
+    output::warnings(&plan.warnings);
     client.warnings.print(&answer.warnings);
     plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     if args.dry_run {

@@ -43,6 +43,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     output::text(&in_detail(&prepared.plan));
     output::warnings(&prepared.warnings.kept);
+    output::warnings(&prepared.plan.warnings);
     output::warnings(&prepared.refusals);
     output::warnings(&access_warnings(&prepared, client).await);
     let differs = prepared.plan.steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));

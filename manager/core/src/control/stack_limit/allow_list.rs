@@ -123,6 +123,7 @@ pub(super) fn service(
         task.container.privileges.userns = Userns::Unset;
     }
     forbidden(draft, rights, name, &task)
+        .or_else(|| log_option(old.map(|old| &old.task.container.log), &task.container.log))
         .or_else(|| label(rights, old.map(|old| &old.annotations.labels), labels))
         .or_else(|| label(rights, old.map(|old| &old.task.container.labels), &task.container.labels))
         .or_else(|| certificates.values().find(is_foreign).map(|name| outside("secret", name)))
@@ -130,6 +131,15 @@ pub(super) fn service(
         .or_else(|| changed.find_map(|one| domain(draft, rights, one)))
         .or_else(|| domain_rule::login_label(draft, rights, old, new))
         .or_else(|| domain_rule::port(draft, rights, old, ports))
+}
+
+/// Returns an option of a single log driver, such as its address, unless all of them are as an admin has set them.
+fn log_option(old: Option<&LogDriver>, new: &LogDriver) -> Option<String> {
+    fn of_driver(log: &LogDriver) -> impl Iterator<Item = (&String, &String)> {
+        log.options.iter().filter(|(key, _)| !LOG_OPTIONS.contains(&key.as_str()))
+    }
+    let is_kept = old.is_some_and(|old| old.name == new.name && of_driver(old).eq(of_driver(new)));
+    of_driver(new).next().filter(|_| !is_kept).map(|(key, _)| format!("the log option {key}"))
 }
 
 /// Returns a rule of a new domain that the user may not have.
@@ -220,7 +230,8 @@ fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) 
         oom_score_adj,
         shm_bytes: _,
         cpu_shares: _,
-        log: LogDriver { name: _, options: log_options },
+        // The node sends the lines, so a program in the task gains nothing. `log_option` checks changes.
+        log: LogDriver { name: _, options: _ },
     } = spec;
     let is_shared = match network {
         ContainerNetwork::Loopback | ContainerNetwork::Bridge => false,
@@ -231,12 +242,10 @@ fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) 
         (*oom_score_adj < 0, "a negative oom-score-adj"),
         (spec.is_web_interface(), "the image of the web interface"),
     ];
-    let log_option = log_options.keys().find(|key| !LOG_OPTIONS.contains(&key.as_str()));
     let mut files = data.iter().filter_map(|reference| view.data_object(&reference.id));
     let file = files.find(|file| !rights.owns(&file.spec.annotations.labels));
     privileges(granted)
         .or_else(|| first(settings))
-        .or_else(|| log_option.map(|key| format!("the log option {key}")))
         .or_else(|| mounts.iter().find_map(|one| mount(view, rights, service, one)))
         .or_else(|| file.map(|file| outside(file.kind.as_str(), &file.spec.annotations.name)))
 }

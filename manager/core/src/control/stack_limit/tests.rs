@@ -102,6 +102,30 @@ fn a_service_gets_nothing_of_the_host() {
 }
 
 #[test]
+fn only_an_admin_chooses_a_collector() {
+    let sending = |driver: &str, options: &str| {
+        web("shop", |task| {
+            let options = options.split(' ').filter_map(|option| option.split_once('='));
+            task.container.log.name = driver.into();
+            task.container.log.options = options.map(|(key, value)| (key.into(), value.into())).collect();
+            task.container.image = format!("web:{}", task.container.log.option("tag"));
+        })
+    };
+    let of_admin = sending("syslog", "syslog-address=tcp+tls://logs syslog-tls-ca-cert=/ca");
+    let change = |new: Service| verdict(Some(of_admin.clone()), |draft| draft.put_service(new));
+    assert_eq!(change(sending("syslog", "syslog-address=tcp+tls://logs syslog-tls-ca-cert=/ca tag=2")), "");
+    assert_eq!(change(sending("", "")), "");
+    for (driver, options) in [
+        ("syslog", "syslog-address=tcp+tls://other syslog-tls-ca-cert=/ca"),
+        ("syslog", "syslog-address=tcp+tls://logs"),
+        ("gelf", "syslog-address=tcp+tls://logs syslog-tls-ca-cert=/ca"),
+    ] {
+        assert!(change(sending(driver, options)).ends_with("the log option syslog-address"), "{options}");
+    }
+    assert!(verdict(None, |draft| draft.put_service(of_admin.clone())).contains("the log option"));
+}
+
+#[test]
 fn settings_that_grant_nothing_are_allowed() {
     let adding =
         |name: &'static str| created(|task| task.container.privileges.cap_add.push(name.into())).is_empty();
