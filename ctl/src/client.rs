@@ -31,6 +31,9 @@ pub(crate) use tasks::{Tasks, standalone, task_name};
 /// Interval and timeout of HTTP/2 pings. Calls to a daemon that is frozen or unreachable fail after both.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
+/// Longest time that a command waits for the addresses of the managers.
+const INFO_LIMIT: Duration = Duration::from_secs(1);
+
 /// A connection of any kind.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -55,7 +58,21 @@ impl Client {
         let client = Client::to(&target)
             .await
             .map_err(|failure| if is_missing { nothing_chosen() } else { failure })?;
+        Box::pin(client.learn_managers()).await;
         Ok(Client { stale: globals.stale, ..client })
+    }
+
+    /// Stores the addresses of the managers in the context. The command needs none of them, so a failure is not reported.
+    async fn learn_managers(&self) {
+        let Some(name) = self.target.context.as_ref().filter(|_| self.target.url.starts_with("tcp://"))
+        else {
+            return;
+        };
+        let Ok(Ok(info)) = tokio::time::timeout(INFO_LIMIT, self.local().info(v1::InfoRequest {})).await
+        else {
+            return;
+        };
+        let _read_only = Contexts::open().and_then(|contexts| contexts.learn(name, &info.get_ref().managers));
     }
 
     /// Connects like [`Client::connect`], without waiting for each manager of the context that is down.

@@ -1,5 +1,7 @@
 //! Selects the daemon for a command: by URL, or by context, which is a named file with a URL.
 
+mod managers;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -39,6 +41,9 @@ pub(crate) struct Context {
     pub(crate) name: String,
     /// `unix:///…` or `tcp://host:port`. Several addresses, separated by commas, are tried in turn.
     pub(crate) endpoint: String,
+    /// Addresses of the managers at the last connection over TCP. They are tried after those of `endpoint`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) managers: Vec<String>,
     /// Sockets of single hosts, for `--context NAME@HOST`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) hosts: BTreeMap<String, String>,
@@ -63,6 +68,8 @@ pub(crate) struct Target {
     pub(crate) credentials: Vec<PathBuf>,
     /// True if neither flags, environment nor context select a daemon.
     pub(crate) is_default: bool,
+    /// Name of the context, if `url` has all of its addresses.
+    pub(crate) context: Option<String>,
 }
 
 impl Globals {
@@ -106,7 +113,9 @@ impl Globals {
     fn plain(&self, url: &str) -> Outcome<Target> {
         let files = self.docker.as_ref().map(|called| &called.certificate);
         match files.filter(|files| url.starts_with("tcp://") && files.iter().all(|file| file.exists())) {
-            Some(files) => Ok(Target { url: url.to_owned(), credentials: files.clone(), is_default: false }),
+            Some(files) => {
+                Ok(Target { url: url.to_owned(), credentials: files.clone(), ..Target::default() })
+            }
             None => plain(url),
         }
     }
@@ -245,7 +254,7 @@ impl Contexts {
             )));
         }
         let url = match host {
-            None => context.endpoint.clone(),
+            None => context.addresses(),
             Some(host) => context.hosts.get(host).cloned().ok_or_else(|| {
                 let known: Vec<_> = context.hosts.keys().map(String::as_str).collect();
                 Failure::NotFound(format!(
@@ -254,8 +263,17 @@ impl Contexts {
                 ))
             })?,
         };
-        Ok(Target { url, credentials: Vec::from_iter(context.credentials), is_default: false })
+        let credentials = Vec::from_iter(context.credentials);
+        Ok(Target { url, credentials, is_default: false, context: host.is_none().then_some(context.name) })
     }
+}
+
+/// Returns the mark of the local cluster to which an address belongs. After the removal of the cluster, the address
+/// must not be used.
+pub(crate) fn local_cluster(url: &str) -> Option<String> {
+    let host = url.trim().strip_prefix("tcp://")?;
+    let ip = host.parse().or_else(|_| host.parse().map(|addr: std::net::SocketAddr| addr.ip())).ok()?;
+    mark::owner(&Places::from_env(), ip)
 }
 
 /// Writes a file atomically. Only its owner may read it.

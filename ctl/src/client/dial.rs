@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use swarm_identity::credentials::Credentials;
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
@@ -18,6 +20,8 @@ use crate::system::SystemClock;
 use crate::text_file;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// Time after which the next address is tried too. A host that is switched off refuses no connection.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Scheme of the socket through which the service of the web interface reaches its manager.
 pub(crate) const RELAY: &str = "unix+tls://";
@@ -74,13 +78,18 @@ impl Dialer {
     pub(crate) async fn dial(&self, protocol: Protocol) -> io::Result<(usize, Box<dyn Stream>)> {
         let mut last = io::Error::other("no address");
         let manager = self.local_manager().await;
-        for number in manager.into_iter().chain(0..self.addresses.len()) {
-            match self.dial_one(number, protocol).await {
-                Ok(stream) => return Ok((number, stream)),
-                Err(e) => last = e,
+        let mut numbers = manager.into_iter().chain(0..self.addresses.len());
+        let attempt = |number| async move { Ok((number, self.dial_one(number, protocol).await?)) };
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            attempts.extend(numbers.next().map(attempt));
+            match tokio::time::timeout(HEAD_START, attempts.next()).await {
+                Ok(Some(Ok(connected))) => return Ok(connected),
+                Ok(Some(Err(e))) => last = e,
+                Ok(None) => return Err(last),
+                Err(_) => {}
             }
         }
-        Err(last)
     }
 
     /// Returns a connection to the address with this number.

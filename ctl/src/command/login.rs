@@ -45,6 +45,12 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let mut config = DockerConfig::open()?;
     let auth = credentials(args)?;
     match Client::connect(globals).await {
+        // Such a user may not make a node call an address of their choice.
+        Ok(client) if client.is_limited() || client.is_viewer() => {
+            output::note(
+                "The credentials are stored without verifying them with the registry, which your role may not do.",
+            );
+        }
         Ok(client) => check(&client, &registry, &auth).await?,
         Err(_) => output::note(
             "No cluster is reachable: the credentials are stored without verifying them with the registry.",

@@ -8,6 +8,7 @@ mod api_guide;
 mod applications;
 mod certificates;
 mod churn;
+mod ci_runner;
 mod cloned_host;
 mod compare;
 mod compose;

@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde_json::json;
-use swarm_deploy_dev::{Places, mark};
 use swarm_identity::credentials::Credentials;
 use swarm_sys::error::chain;
 
 use super::inspect::{Found, InspectFlags};
-use crate::endpoint::{Context, Contexts, Globals};
+use crate::endpoint::{Context, Contexts, Globals, local_cluster};
 use crate::error::{Failure, Outcome, Several};
 use crate::output;
 use crate::output::listing::{Column, Format, Listing, Row};
@@ -191,6 +190,7 @@ fn update(contexts: &Contexts, name: &str, changes: &Changes) -> Outcome {
     if endpoint.url != context.endpoint {
         // Those belong to the former address.
         context.hosts.clear();
+        context.managers.clear();
         context.ssh.clear();
     }
     write(contexts, context, endpoint)
@@ -259,14 +259,6 @@ fn export(contexts: &Contexts, name: &str, file: Option<PathBuf>) -> Outcome {
     crate::endpoint::put(&file, &archive)?;
     output::note(&format!("Written file \"{}\"", file.display()));
     Ok(())
-}
-
-/// Returns the mark of the local cluster to which an address belongs. After the removal of the cluster, the address
-/// must not be used.
-pub(super) fn local_cluster(url: &str) -> Option<String> {
-    let host = url.trim().strip_prefix("tcp://")?;
-    let ip = host.parse().or_else(|_| host.parse().map(|addr: std::net::SocketAddr| addr.ip())).ok()?;
-    mark::owner(&Places::from_env(), ip)
 }
 
 /// Returns the current context, or `default` if the local daemon has a socket.
