@@ -193,7 +193,7 @@ pub(crate) fn streamed(pieces: impl Pieces<Item = Bytes> + Send + 'static) -> Bo
     BodyExt::boxed_unsync(StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))))
 }
 
-async fn whole(answer: Response<Incoming>) -> Outcome<Bytes> {
+pub(crate) async fn whole(answer: Response<Incoming>) -> Outcome<Bytes> {
     let body = answer.into_body().collect().await;
     Ok(body.map_err(|e| cut_off(&e))?.to_bytes())
 }

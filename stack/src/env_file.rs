@@ -1,19 +1,23 @@
-//! Parser for files with variables: `.env`, `env_file`, `label_file`.
+//! Parser for files with variables: `.env`, `env_file`, `label_file`. Values are those of Docker Compose.
 //!
 //! Lines are `NAME=value`, `export NAME=value` or `NAME: value`. Single quotes keep the value as it is; double quotes
-//! allow `\n` and variables; both may span lines. A `#` after a space starts a comment. A name without a value gets it
+//! allow `\n` and variables; both may span lines. A `#` after a value and a space starts a comment. A name without a value gets it
 //! from the environment. A variable in a value that is not set is replaced by nothing.
+
+mod escape;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use crate::interpolate::{Expanded, Lookup, expand};
+use crate::correction::{Correction, Kept};
+use crate::interpolate::{Expanded, Expansion, Lookup, Origin, expand, expand_as_released};
+use crate::message::Position;
 use crate::node::quoted;
 
 /// Most bytes that variables add to the values of one file. Each line can double the length of a value.
 const MOST_ADDED: usize = 16 << 20;
 
-/// An error in a line.
+/// An error or a warning in a line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) line: u32,
@@ -26,14 +30,52 @@ pub(crate) struct Parsed {
     /// Variables with their values.
     pub(crate) found: BTreeMap<String, String>,
     pub(crate) problems: Vec<Problem>,
+    pub(crate) warnings: Vec<Problem>,
     /// Names of the variables that values refer to and that are not set, with the line.
     pub(crate) unset: Vec<(u32, String)>,
+    /// Their positions have no file.
+    pub(crate) corrections: Vec<Correction>,
 }
 
-/// Parses a file. Values may refer to earlier variables and to those that `lookup` finds.
-pub(crate) fn parse(text: &str, lookup: Lookup<'_>) -> Parsed {
-    let mut reader =
-        Reader { text, rest: text, number: 1, lookup, parsed: Parsed::default(), added: Cell::new(0) };
+/// Variables outside of a file, and the way in which it is read.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    /// Variables of the project, which take precedence.
+    pub(crate) project: Lookup<'a>,
+    /// The service's `environment`, which takes precedence over the variables of the file.
+    pub(crate) environment: Lookup<'a>,
+    /// Variables of the service's earlier files.
+    pub(crate) earlier: Lookup<'a>,
+    pub(crate) kept: &'a Kept,
+    /// True if an invalid line only leaves its variable unset, as in `.env`.
+    pub(crate) skips_invalid_lines: bool,
+}
+
+impl<'a> Surroundings<'a> {
+    /// Returns the surroundings of a file that belongs to no service.
+    pub(crate) fn of(project: Lookup<'a>) -> Self {
+        let none = &|_: &str| None;
+        Surroundings {
+            project,
+            environment: none,
+            earlier: none,
+            kept: &Kept::None,
+            skips_invalid_lines: false,
+        }
+    }
+}
+
+/// Parses a file. Values may refer to earlier variables and to those of the surroundings.
+pub(crate) fn parse(text: &str, around: &Surroundings<'_>) -> Parsed {
+    let mut reader = Reader {
+        text,
+        rest: text,
+        number: 1,
+        around,
+        parsed: Parsed::default(),
+        added: 0,
+        follows_quote: false,
+    };
     while !reader.rest.is_empty() {
         let start = reader.rest;
         reader.line();
@@ -44,8 +86,8 @@ pub(crate) fn parse(text: &str, lookup: Lookup<'_>) -> Parsed {
 }
 
 /// Parses a file with `format: raw`: only the first `=` of a line and a `#` at its start are special.
-pub(crate) fn parse_raw(text: &str, lookup: Lookup<'_>) -> Parsed {
-    let Parsed { mut found, mut problems, unset } = Parsed::default();
+pub(crate) fn parse_raw(text: &str, around: &Surroundings<'_>) -> Parsed {
+    let mut parsed = Parsed::default();
     for (line, number) in text.lines().zip(1..) {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
@@ -53,20 +95,32 @@ pub(crate) fn parse_raw(text: &str, lookup: Lookup<'_>) -> Parsed {
         }
         let (name, value) = match line.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
-            None => (line, lookup(line)),
+            None => (line, (around.project)(line)),
         };
         match bad_name(name) {
-            Some(text) => problems.push(Problem { line: number, text }),
-            None => found.extend(value.map(|value| (name.to_owned(), value))),
+            Some(text) => parsed.problems.push(Problem { line: number, text }),
+            None => parsed.found.extend(value.map(|value| (name.to_owned(), value))),
         }
     }
-    Parsed { found, problems, unset }
+    parsed
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_.-[]/".contains(c))
 }
 
 fn bad_name(name: &str) -> Option<String> {
-    let is_name = |c: char| c.is_alphanumeric() || "_.-[]/".contains(c);
-    let good = !name.is_empty() && name.chars().all(is_name);
-    (!good).then(|| format!("invalid variable name {}: expected NAME=value", quoted(name)))
+    (!is_name(name)).then(|| format!("invalid variable name {}: expected NAME=value", quoted(name)))
+}
+
+/// A value without its quotes and escapes, before variables are replaced.
+struct Template<'a> {
+    /// The value in the file.
+    written: &'a str,
+    text: String,
+    /// The same as 0.5.0 reads it.
+    released: String,
+    has_variables: bool,
 }
 
 struct Reader<'a> {
@@ -74,15 +128,19 @@ struct Reader<'a> {
     rest: &'a str,
     /// Number of the line in which the current variable begins.
     number: u32,
-    lookup: Lookup<'a>,
+    around: &'a Surroundings<'a>,
     parsed: Parsed,
-    /// Bytes of the variables that were looked up so far.
-    added: Cell<usize>,
+    /// Bytes that variables have added to the values so far.
+    added: usize,
+    /// True if `rest` begins after a closed quote, where 0.5.0 has refused anything but a comment.
+    follows_quote: bool,
 }
 
 impl<'a> Reader<'a> {
     fn line(&mut self) {
-        let line = self.rest_of_line();
+        let follows_quote = std::mem::take(&mut self.follows_quote);
+        let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
+        self.rest = rest;
         let trimmed = line.trim();
         if trimmed.is_empty() || trimmed.starts_with('#') {
             return;
@@ -96,26 +154,36 @@ impl<'a> Reader<'a> {
         if let Some(text) = bad_name(name) {
             return self.problem(text);
         }
-        let value = match value {
-            None => (self.lookup)(name),
-            Some(value) if value.starts_with(['"', '\'']) => self.quoted(value),
-            Some(value) if value.starts_with('#') && !trimmed.contains("=#") => Some(String::new()),
-            Some(value) => {
-                let end = value.find(" #").or_else(|| value.find("\t#")).unwrap_or(value.len());
-                self.expand(value[..end].trim_end())
+        let template = match value {
+            None => {
+                return self.parsed.found.extend((self.around.project)(name).map(|one| (name.into(), one)));
             }
+            Some(value) if value.starts_with(['"', '\'']) => self.quoted(value),
+            Some(value) => Some(self.unquoted(value, trimmed)),
         };
+        let was_refused = follows_quote || self.follows_quote;
+        let value = template.and_then(|template| self.value(name, &template, was_refused));
         self.parsed.found.extend(value.map(|value| (name.to_owned(), value)));
     }
 
-    fn rest_of_line(&mut self) -> &'a str {
-        let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
-        self.rest = rest;
-        line
+    fn unquoted(&mut self, value: &'a str, line: &str) -> Template<'a> {
+        let before = |end: Option<usize>| value[..end.unwrap_or(value.len())].trim_end().to_owned();
+        let is_only_comment = value.starts_with('#') && !line.contains("=#");
+        if is_only_comment {
+            self.warn("`#` begins the value, not a comment, as in Compose: write `\"\"` before it for an empty value");
+        }
+        let released_end =
+            if is_only_comment { Some(0) } else { value.find(" #").or_else(|| value.find("\t#")) };
+        Template {
+            written: value,
+            text: before(value.find(" #")),
+            released: before(released_end),
+            has_variables: true,
+        }
     }
 
     /// Parses a quoted value, which may span several lines. `value` starts at the quote.
-    fn quoted(&mut self, value: &'a str) -> Option<String> {
+    fn quoted(&mut self, value: &'a str) -> Option<Template<'a>> {
         let from = value.as_ptr().addr() - self.text.as_ptr().addr(); // `value` is a slice of `text`
         let all = &self.text[from..];
         let quote = all.chars().next()?;
@@ -129,162 +197,117 @@ impl<'a> Reader<'a> {
             self.problem(format!("the quote of {} is not closed: add {quote} at its end", quoted(value)));
             return None;
         };
-        let inner = &all[1..=end];
-        self.rest = &all[end + 2..];
-        let after = self.rest_of_line().trim();
-        if !after.is_empty() && !after.starts_with('#') {
-            self.problem(format!("{} follows a closed quote: quote the whole value", quoted(after)));
-            return None;
-        }
-        match quote {
-            '"' => self.expand(&unescape(inner)),
-            _ => Some(inner.replace("\\'", "'").replace("\r\n", "\n")),
-        }
+        let (written, after) = all.split_at(end + 2);
+        self.after_quote(after)?;
+        let inner = all[1..=end].replace("\r\n", "\n");
+        let (text, released) = match quote {
+            '"' => (escape::replace(&inner), escape::replace_as_released(&inner)),
+            _ => (inner.replace("\\'", "'"), inner.replace("\\'", "'")),
+        };
+        Some(Template { written, text, released, has_variables: quote == '"' })
     }
 
-    fn expand(&mut self, value: &str) -> Option<String> {
-        let is_too_large = || self.added.get() > MOST_ADDED;
-        let lookup = |name: &str| {
-            if is_too_large() {
-                return None;
-            }
-            let value = (self.lookup)(name).or_else(|| self.parsed.found.get(name).cloned())?;
-            self.added.set(self.added.get() + value.len());
-            Some(value)
-        };
-        match expand(value, &lookup) {
-            _ if is_too_large() => {
-                let most = MOST_ADDED >> 20;
-                self.problem(format!(
-                    "variables add more than {most} MB to the values: check how they refer to each other"
-                ));
-                self.rest = "";
-                None
-            }
-            Ok(Expanded { text, unset }) => {
-                let line = self.number;
-                self.parsed.unset.extend(unset.into_iter().map(|name| (line, name)));
-                Some(text)
-            }
+    /// Continues after a closed quote. Compose reads a name there as the next variable; none if there is anything else.
+    fn after_quote(&mut self, after: &'a str) -> Option<()> {
+        let (line, rest) = after.split_once('\n').unwrap_or((after, ""));
+        let line = line.trim();
+        self.rest = rest;
+        if line.is_empty() || line.starts_with('#') {
+            return Some(());
+        }
+        // Each further quoted value would be a reason to search the rest of the line again.
+        let is_short = line.len() <= 4096;
+        if !is_short || !is_name(line.split(['=', ':']).next().unwrap_or_default().trim()) {
+            self.problem(format!("{} follows a closed quote: quote the whole value", quoted(line)));
+            return None;
+        }
+        self.warn("the text after the closed quote is not part of the value: quote the whole value");
+        (self.rest, self.follows_quote) = (after, true);
+        Some(())
+    }
+
+    /// Returns the value of a variable. `was_refused`: 0.5.0 does not accept its line.
+    fn value(&mut self, name: &str, template: &Template<'_>, was_refused: bool) -> Option<String> {
+        let added = self.added;
+        let released = self.expand(template, true).ok().filter(|_| !was_refused);
+        self.added = added;
+        let corrected = self.expand(template, false);
+        if self.added > MOST_ADDED {
+            let most = MOST_ADDED >> 20;
+            self.problem(format!(
+                "variables add more than {most} MB to the values: check how they refer to each other"
+            ));
+            self.rest = "";
+            return None;
+        }
+        // The escapes of 0.5.0 can give a valid text where those of Compose do not.
+        let corrected = match corrected.or_else(|problems| released.clone().ok_or(problems)) {
+            Ok(corrected) => corrected,
             Err(problems) => {
                 for text in problems {
                     self.problem(format!("{text} (in single quotes `$` has no meaning)"));
                 }
-                None
+                return None;
             }
+        };
+        let written = format!("{name}={}", template.written);
+        let Expanded { text, unset } = self.choose(written, released, corrected)?;
+        self.parsed.unset.extend(unset.into_iter().map(|name| (self.number, name)));
+        Some(text)
+    }
+
+    /// Notes a correction if the two values differ, and returns the one to use.
+    fn choose(
+        &mut self,
+        written: String,
+        released: Option<Expanded>,
+        corrected: Expanded,
+    ) -> Option<Expanded> {
+        let released_text = released.as_ref().map(|released| &released.text);
+        if released_text.map_or(!self.around.skips_invalid_lines, |text| *text == corrected.text) {
+            return Some(corrected);
         }
+        let is_kept = self.around.kept.contains(&written);
+        self.parsed.corrections.push(Correction {
+            at: Position { line: self.number, column: 1, ..Position::default() },
+            written,
+            released: released_text.cloned().unwrap_or_default(),
+            corrected: corrected.text.clone(),
+        });
+        if is_kept { released } else { Some(corrected) }
+    }
+
+    fn expand(&mut self, template: &Template<'_>, as_released: bool) -> Expansion {
+        if !template.has_variables {
+            return Ok(Expanded { text: template.text.clone(), unset: Vec::new() });
+        }
+        let Surroundings { project, environment, earlier, .. } = self.around;
+        let own = |name: &str| self.parsed.found.get(name).cloned();
+        let sources: &[Lookup<'_>] =
+            if as_released { &[project, &own] } else { &[project, environment, &own, earlier] };
+        let added = Cell::new(self.added);
+        let lookup = |name: &str| {
+            let value =
+                sources.iter().filter(|_| added.get() <= MOST_ADDED).find_map(|source| source(name))?;
+            added.set(added.get() + value.len());
+            Some(value)
+        };
+        let expansion = match as_released {
+            true => expand_as_released(&template.released, &lookup, Origin::EnvFile),
+            false => expand(&template.text, &lookup, Origin::EnvFile),
+        };
+        self.added = added.get();
+        expansion
     }
 
     fn problem(&mut self, text: String) {
         self.parsed.problems.push(Problem { line: self.number, text });
     }
-}
 
-/// Replaces the escape sequences of double quotes. `\$` becomes `$$`, which stays a dollar sign when variables are
-/// replaced.
-fn unescape(text: &str) -> String {
-    let text = text.replace("\r\n", "\n");
-    let mut out = String::new();
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        match (letter, letter == '\\') {
-            (_, false) => out.push(letter),
-            _ => match letters.next() {
-                Some('n') => out.push('\n'),
-                Some('r') => out.push('\r'),
-                Some('t') => out.push('\t'),
-                Some('$') => out.push_str("$$"),
-                Some(other) => out.push(other),
-                None => out.push('\\'),
-            },
-        }
+    fn warn(&mut self, text: &str) {
+        self.parsed.warnings.push(Problem { line: self.number, text: text.to_owned() });
     }
-    out
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lookup(name: &str) -> Option<String> {
-        (name == "HOST").then(|| "h1".into())
-    }
-
-    #[test]
-    fn values() {
-        let text = "# comment\r\nA=1\r\nexport B = two words # comment\n\nC='$x # \\' kept'\nD=\"a\\nb ${HOST} \\$y\" # c\n\
-                    E=\"first\nsecond\"\nF: yaml\nG=\nHOST\nNONE\nI=a#b\nJ=$A-${K:-d}\nexported=x\nL= # c\nM=#c\nN=\"\"";
-        let Parsed { found, problems, unset } = parse(text, &lookup);
-        assert_eq!((problems, unset), (vec![], vec![]));
-        let expected = [
-            ("A", "1"),
-            ("B", "two words"),
-            ("C", "$x # ' kept"),
-            ("D", "a\nb h1 $y"),
-            ("E", "first\nsecond"),
-            ("F", "yaml"),
-            ("G", ""),
-            ("HOST", "h1"),
-            ("I", "a#b"),
-            ("J", "1-d"),
-            ("L", ""),
-            ("M", "#c"),
-            ("N", ""),
-            ("exported", "x"),
-        ];
-        let found: Vec<(&str, &str)> =
-            found.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        assert_eq!(found, expected);
-    }
-
-    #[test]
-    fn raw_values() {
-        let Parsed { found, problems, .. } = parse_raw("# c\r\nA=\"x\" # $y\r\n\nHOST\n b c=1\n", &lookup);
-        assert_eq!(found["A"], "\"x\" # $y");
-        assert_eq!(found["HOST"], "h1");
-        assert_eq!(problems.len(), 1);
-        assert_eq!(problems[0].line, 5);
-    }
-
-    #[test]
-    fn variables_that_are_not_set_are_replaced_by_nothing() {
-        let Parsed { found, problems, unset } = parse("A=1\nB=x$NONE\n", &lookup);
-        assert_eq!((found["B"].as_str(), problems), ("x", vec![]));
-        assert_eq!(unset, [(2, "NONE".to_owned())]);
-    }
-
-    #[test]
-    fn problems_have_lines() {
-        for (text, line, expected) in [
-            ("A=1\nB=x$", 2, "a single `$` has no name after it"),
-            ("\n\na b=1", 3, "invalid variable name `a b`"),
-            ("A=1\nB=\"x\nC=2", 2, "the quote of `\"x` is not closed"),
-            ("A=\"x\" y", 1, "`y` follows a closed quote"),
-            ("A='x\n\ny'\nB='\n' z", 4, "`z` follows a closed quote"),
-            ("=x", 1, "invalid variable name ``"),
-        ] {
-            let problems = parse(text, &lookup).problems;
-            assert!(problems[0].text.starts_with(expected), "{text}: {problems:?}");
-            assert_eq!(problems[0].line, line, "{text}");
-        }
-    }
-
-    /// Counting the lines from the start for each variable would take hours.
-    #[test]
-    fn a_long_file_is_read_once() {
-        let lines = 300_000;
-        let problems = parse(&("A=1\n".repeat(lines) + "="), &lookup).problems;
-        assert_eq!(problems[0].line as usize, lines + 1);
-    }
-
-    #[test]
-    fn values_that_multiply_end_with_an_error() {
-        for times in [2, 3, 1000] {
-            let line = |n: usize| format!("V{}={}\n", n + 1, format!("${{V{n}}}").repeat(times));
-            let Parsed { found, problems, .. } =
-                parse(&format!("V0=x\n{}", (0..40).map(line).collect::<String>()), &lookup);
-            assert!(found.values().map(String::len).sum::<usize>() <= MOST_ADDED + 1);
-            assert!(problems.len() == 1 && problems[0].text.contains("more than 16 MB"), "{problems:?}");
-        }
-    }
-}
+mod tests;

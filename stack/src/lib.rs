@@ -11,6 +11,7 @@
 //! [`export`] writes a file for that state.
 
 mod check;
+mod correction;
 mod decode;
 pub mod document;
 mod env_file;
@@ -32,6 +33,7 @@ pub mod value;
 mod variable;
 mod yaml;
 
+pub use correction::{Corrections, Kept, Readings, Settings};
 pub use decode::LARGEST_FILE;
 pub use load::{Choice, Isolated, Loaded, Source, Unresolved, Written, load, load_written, variables_in};
 pub use message::{Message, Position};

@@ -3,6 +3,7 @@
 mod extends;
 mod file;
 mod include;
+mod interpolation;
 mod isolated;
 mod scope;
 mod unset;
@@ -11,9 +12,10 @@ mod written;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check;
+use crate::correction::{Corrections, Kept};
 use crate::decode::{LARGEST_FILE, decode};
-use crate::env_file;
-use crate::interpolate::expand;
+use crate::env_file::{self, Surroundings};
+use crate::interpolate::{Origin, expand_as_released};
 use crate::message::{Message, Position, Report};
 use crate::model::{Project, Service};
 use crate::node::Node;
@@ -63,6 +65,8 @@ pub struct Choice {
     pub is_local: bool,
     /// Parts of the files that stay as they are written.
     pub unresolved: Unresolved,
+    /// Texts that keep the values that 0.5.0 gives them.
+    pub kept: Kept,
 }
 
 /// Steps that [`load`] leaves out, for programs that print the files.
@@ -91,6 +95,8 @@ pub struct Loaded {
     pub left_out: BTreeSet<String>,
     /// Variables of the project. Those of the environment take precedence, except for COMPOSE_PROJECT_NAME.
     pub variables: BTreeMap<String, String>,
+    /// Values that 0.5.0 reads differently. The warnings about those that are kept are not in `warnings`.
+    pub corrections: Corrections,
     /// Names of the files, indexed by [`Position::file`].
     pub(crate) names: Vec<String>,
     /// Variables that contain the content of secrets and configs.
@@ -115,16 +121,25 @@ pub fn variables_in(path: &str, source: &dyn Source) -> std::io::Result<BTreeMap
         let why = report.error_messages(&[path.to_owned()]).first().map(ToString::to_string);
         std::io::Error::new(std::io::ErrorKind::InvalidData, why.unwrap_or_default())
     })?;
-    Ok(env_file::parse(&text, &|name| source.variable(name)).found)
+    Ok(env_file::parse(&text, &Surroundings::of(&|name| source.variable(name))).found)
 }
 
-/// Reads a stack.
+/// Reads a stack. One that is valid only with the values of 0.5.0 keeps those.
 pub fn load(choice: &Choice, source: &dyn Source) -> Loaded {
+    let loaded = load_once(choice, source);
+    if loaded.project.is_some() || !loaded.corrections.are_applied() {
+        return loaded;
+    }
+    let released = load_once(&Choice { kept: Kept::All, ..choice.clone() }, source);
+    if released.project.is_some() { released } else { loaded }
+}
+
+fn load_once(choice: &Choice, source: &dyn Source) -> Loaded {
     let mut loader = Loader::new(choice, source);
     let project = loader.project(choice);
     loader.warn_of_unset();
     let name = loader.variable(0, PROJECT_NAME).unwrap_or_default();
-    let Loader { report, names, contents, left_out, scopes, .. } = loader;
+    let Loader { report, names, contents, left_out, scopes, corrections, .. } = loader;
     Loaded {
         project: project.filter(|_| report.errors.is_empty()),
         errors: report.error_messages(&names),
@@ -132,6 +147,7 @@ pub fn load(choice: &Choice, source: &dyn Source) -> Loaded {
         name,
         left_out,
         variables: scopes.into_iter().next().map(Scope::into_variables).unwrap_or_default(),
+        corrections: Corrections { names: names.clone(), ..corrections },
         names,
         contents,
     }
@@ -169,6 +185,7 @@ struct Loader<'a> {
     /// See [`Loaded::left_out`].
     left_out: BTreeSet<String>,
     unset: Unset,
+    corrections: Corrections,
     /// True if texts with variables are not converted to long forms.
     keeps_texts: bool,
 }
@@ -190,6 +207,7 @@ impl<'a> Loader<'a> {
             unresolved: choice.unresolved,
             left_out: BTreeSet::new(),
             unset: Unset::default(),
+            corrections: Corrections { kept: choice.kept.clone(), ..Corrections::default() },
             keeps_texts: false,
         }
     }
@@ -238,7 +256,9 @@ impl<'a> Loader<'a> {
         let first = choice.files.first().map(String::as_str).unwrap_or_default();
         let file = self.open(&path_of(here, first), first, folder, scope);
         let own = file.and_then(|file| self.files[file].tree.text_of("name").map(str::to_owned));
-        let own = own.and_then(|name| expand(&name, &|name| self.variable(scope, name)).ok());
+        // A valid name has no character about which Docker's clients disagree.
+        let lookup = |name: &str| self.variable(scope, name);
+        let own = own.and_then(|name| expand_as_released(&name, &lookup, Origin::Stack).ok());
         let own = own.map(|name| name.text).filter(|name| !name.is_empty());
         let of_folder = || {
             let last = folder.rsplit('/').next().unwrap_or_default().to_lowercase();
@@ -296,18 +316,19 @@ impl<'a> Loader<'a> {
 
     /// Adds the variables in the files of `env_file` to `environment`, and looks up those without a value.
     fn read_environment(&mut self, name: &str, service: &mut Service) {
-        let mut found = BTreeMap::new();
-        for file in std::mem::take(&mut service.env_file.0) {
-            found.extend(self.env_file(name, &file));
-        }
-        let own = std::mem::take(&mut service.environment.0);
-        for (variable, value) in own {
-            let value = value.or_else(|| self.variable(self.scope_of(service.at), &variable));
+        let mut own = std::mem::take(&mut service.environment.0);
+        for (variable, value) in own.iter_mut().filter(|(_, value)| value.is_none()) {
+            *value = self.variable(self.scope_of(service.at), variable);
             if value.is_none() && !self.is_local {
                 self.note_valueless(variable.clone(), service.at);
             }
-            found.insert(variable, value);
         }
+        let mut found = BTreeMap::new();
+        for file in std::mem::take(&mut service.env_file.0) {
+            let variables = self.env_file(name, &file, &own, &found);
+            found.extend(variables);
+        }
+        found.extend(own);
         service.environment.0 = found;
     }
 

@@ -28,8 +28,8 @@ use swarm_types::service::Service;
 use swarm_types::stack::Stack;
 use swarm_types::volume::{Volume, VolumeSpec};
 
-use crate::specs::{External, NAMESPACE_LABEL, StackService, StackSpec};
-pub use fields::{Difference, differences};
+use crate::specs::{NAMESPACE_LABEL, StackService, StackSpec};
+pub use fields::{Difference, differences, settings};
 pub use prune::{Needed, removal};
 pub use refusal::refusals;
 pub use rollback::{Return, is_undone, last_deploy, return_point, way_back};

@@ -97,6 +97,11 @@ const PROOFS: &[Proof] = &[
         run: |_, _| docker::conformance(),
     },
     Proof {
+        name: "values",
+        about: "Docker's clients and 0.5.0 read 5000 texts and env files as recorded; needs the binaries of 0.5.0",
+        run: |_, _| docker::values(),
+    },
+    Proof {
         name: "adopt/hosts",
         about: "three stacks move from a Docker 28 swarm and back, with kills; needs its `dockerd` in PATH, and Postgres",
         run: |_, _| docker::adopt(),

@@ -1,7 +1,7 @@
 //! Fuzz target `env_file`: the input is a file with variables.
 
 use super::Files;
-use crate::env_file::{parse, parse_raw};
+use crate::env_file::{Surroundings, parse, parse_raw};
 use crate::{Source, variables_in};
 
 /// Returns the inputs from which the fuzzer starts.
@@ -20,8 +20,9 @@ pub fn check(input: &[u8]) {
     let found = read(input);
     let Ok(text) = std::str::from_utf8(input) else { return };
     let lookup = |name: &str| Files(Vec::new()).variable(name);
+    let around = Surroundings::of(&lookup);
     let lines = 1..=text.split('\n').count();
-    for problem in [parse(text, &lookup), parse_raw(text, &lookup)].iter().flat_map(|file| &file.problems) {
+    for problem in [parse(text, &around), parse_raw(text, &around)].iter().flat_map(|file| &file.problems) {
         assert!(lines.contains(&(problem.line as usize)), "{problem:?}");
     }
     let Some(found) = found.filter(|_| !text.contains(['\r', '\0', '\u{feff}'])) else { return };
@@ -35,7 +36,7 @@ pub fn check(input: &[u8]) {
             value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$").replace('\r', r"\r");
         format!("{name}=\"{escaped}\"\n")
     };
-    assert_eq!(parse(&found.iter().map(line).collect::<String>(), &lookup).found, found);
+    assert_eq!(parse(&found.iter().map(line).collect::<String>(), &around).found, found);
 }
 
 #[test]

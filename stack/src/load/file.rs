@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use super::Loader;
+use super::interpolation::Variables;
 use crate::decode::{LARGEST_FILE, decode};
-use crate::interpolate::{Expanded, Lookup, expand, expand_locally};
 use crate::message::Position;
 use crate::model::Project;
 use crate::node::{Entry, Kind, Node};
@@ -168,10 +168,11 @@ impl Loader<'_> {
         context.path = path.iter().map(|key| (*key).to_owned()).collect();
         context.is_local = self.is_local;
         let lookup = |name: &str| self.variable(scope, name);
-        let mut variables = Variables { lookup: &lookup, added: 0, unset: BTreeMap::new() };
+        let mut variables = Variables::new(&lookup, &self.corrections.kept);
         variables.put(node, &mut context);
-        let unset = variables.unset;
+        let Variables { unset, corrections, .. } = variables;
         self.report = report;
+        self.corrections.found.extend(corrections.into_iter().map(|one| (one.at, one)));
         for (name, (at, subject)) in unset {
             self.note_unset(name, at, &subject);
         }
@@ -179,59 +180,5 @@ impl Loader<'_> {
 
     pub(super) fn scope_of(&self, at: Position) -> usize {
         self.files.iter().find(|file| file.at.file == at.file).map_or(0, |file| file.scope)
-    }
-}
-
-/// Maximum number of bytes that variables may add to a file.
-const MOST_ADDED: usize = 64 << 20;
-
-/// Replaces the variables in the texts of a tree.
-struct Variables<'a> {
-    lookup: Lookup<'a>,
-    /// Number of bytes added so far.
-    added: usize,
-    /// Variables that are not set, with the position of the first text and the subject of a message about it.
-    unset: BTreeMap<String, (Position, String)>,
-}
-
-impl Variables<'_> {
-    fn put(&mut self, node: &mut Node, context: &mut Context<'_>) {
-        let at = node.at;
-        match &mut node.kind {
-            Kind::Scalar { text, plain } if text.contains('$') && self.added < MOST_ADDED => {
-                let is_foreign = context.path.iter().any(|key| key.starts_with("x-"));
-                let expanded = match context.is_local {
-                    true => expand_locally(text, self.lookup),
-                    false => expand(text, self.lookup),
-                };
-                match expanded {
-                    Ok(Expanded { unset, .. }) if is_foreign && !unset.is_empty() => {}
-                    Ok(Expanded { text: value, unset }) => {
-                        self.added += value.len();
-                        (*text, *plain) = (value, false);
-                        for name in unset {
-                            if self.unset.get(&name).is_none_or(|(first, _)| at < *first) {
-                                self.unset.insert(name, (at, context.about()));
-                            }
-                        }
-                    }
-                    Err(_) if is_foreign => {}
-                    Err(problems) => {
-                        problems.iter().for_each(|problem| context.error(at, problem));
-                        node.kind = Kind::Invalid;
-                    }
-                }
-            }
-            Kind::Scalar { text, .. } if text.contains('$') => {
-                context.error(at, "variables make this file larger than 64 MB: use shorter ones");
-            }
-            Kind::List(items) => items.iter_mut().for_each(|item| self.put(item, context)),
-            Kind::Map(map) => {
-                for (name, entry) in map {
-                    context.below(name, |context| self.put(&mut entry.value, context));
-                }
-            }
-            Kind::Scalar { .. } | Kind::Invalid => {}
-        }
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use super::{Loader, PROJECT_NAME};
+use crate::correction::Correction;
 use crate::decode::{LARGEST_FILE, decode};
-use crate::env_file::{Parsed, Problem, parse, parse_raw};
-use crate::interpolate::Lookup;
+use crate::env_file::{Parsed, Problem, Surroundings, parse, parse_raw};
 use crate::message::Position;
 use crate::model::{EnvFile, EnvFormat};
 use crate::value::path::{join, unreadable};
@@ -15,8 +15,17 @@ use crate::value::path::{join, unreadable};
 #[derive(Debug, Default, Clone)]
 pub(super) struct Scope(BTreeMap<String, String>);
 
-/// Parser for a file with variables.
-type Parser = fn(&str, Lookup<'_>) -> Parsed;
+/// Variables of a service. One without a value is removed from its containers.
+pub(super) type Environment = BTreeMap<String, Option<String>>;
+
+/// A file with variables that a service names.
+struct Named<'a> {
+    service: &'a str,
+    at: Position,
+    path: &'a str,
+    is_required: bool,
+    parse: fn(&str, &Surroundings<'_>) -> Parsed,
+}
 
 impl Scope {
     pub(super) fn set(&mut self, name: &str, value: String) {
@@ -52,15 +61,13 @@ impl Loader<'_> {
         for (at, name) in if is_given { files } else { &default } {
             let path = join(folder, name, None);
             let Some(text) = self.text(&path, is_given.then_some(*at)) else { continue };
-            let Parsed { found, problems, unset } = parse(&text, &|name| self.variable(scope, name));
-            let file = self.name(&path);
-            for Problem { line, text } in problems {
-                // an invalid variable matters only if the stack uses it, and then it is reported as missing
-                self.report.warning(Position { line, column: 1, ..file }, "", text);
-            }
-            for (line, name) in unset {
-                self.note_unset(name, Position { line, column: 1, ..file }, "");
-            }
+            let project = |name: &str| self.variable(scope, name);
+            let kept = &self.corrections.kept;
+            let mut parsed =
+                parse(&text, &Surroundings { kept, skips_invalid_lines: true, ..Surroundings::of(&project) });
+            // An invalid variable matters only if the stack uses it, and then it is reported as missing.
+            parsed.warnings.append(&mut parsed.problems);
+            let found = self.report_variables(parsed, &path, "");
             let inherited = parent.map(|parent| self.scopes[parent].0.clone()).unwrap_or_default();
             let own = &mut self.scopes[scope].0;
             own.extend(found);
@@ -69,42 +76,71 @@ impl Loader<'_> {
         scope
     }
 
-    /// Returns the environment variables that a service gets from a file.
-    pub(super) fn env_file(&mut self, service: &str, file: &EnvFile) -> BTreeMap<String, Option<String>> {
+    /// Returns the environment variables that a service gets from a file. It may refer to those in `own` and `earlier`.
+    pub(super) fn env_file(
+        &mut self,
+        service: &str,
+        file: &EnvFile,
+        own: &Environment,
+        earlier: &Environment,
+    ) -> Environment {
         let is_required = file.required.is_none_or(|required| required.0);
         let parse = if file.format == Some(EnvFormat::Raw) { parse_raw } else { parse };
-        let found = self.variables_of(service, file.at, &file.path.0, is_required, parse);
+        let found = self.variables_of(
+            &Named { service, at: file.at, path: &file.path.0, is_required, parse },
+            own,
+            earlier,
+        );
         found.into_iter().map(|(name, value)| (name, Some(value))).collect()
     }
 
     /// Returns the labels that a service gets from a file.
     pub(super) fn label_file(&mut self, service: &str, at: Position, path: &str) -> BTreeMap<String, String> {
-        self.variables_of(service, at, path, true, parse)
+        let none = Environment::new();
+        self.variables_of(&Named { service, at, path, is_required: true, parse }, &none, &none)
     }
 
     fn variables_of(
         &mut self,
-        service: &str,
-        at: Position,
-        path: &str,
-        is_required: bool,
-        parse: Parser,
+        named: &Named<'_>,
+        own: &Environment,
+        earlier: &Environment,
     ) -> BTreeMap<String, String> {
+        let at = named.at;
         // Relative if paths stay as they are written.
         let folder = self.files.iter().find(|file| file.at.file == at.file).map(|file| file.folder.as_str());
-        let path = &join(folder.unwrap_or_default(), path, self.source.variable("HOME").as_deref());
-        let Some(text) = self.text(path, is_required.then_some(at)) else { return BTreeMap::new() };
+        let path = &join(folder.unwrap_or_default(), named.path, self.source.variable("HOME").as_deref());
+        let Some(text) = self.text(path, named.is_required.then_some(at)) else { return BTreeMap::new() };
         let scope = self.scope_of(at);
-        let Parsed { found, problems, unset } = parse(&text, &|name| self.variable(scope, name));
+        let around = Surroundings {
+            project: &|name| self.variable(scope, name),
+            environment: &|name| own.get(name)?.clone(),
+            earlier: &|name| earlier.get(name)?.clone(),
+            kept: &self.corrections.kept,
+            skips_invalid_lines: false,
+        };
+        let parsed = (named.parse)(&text, &around);
+        self.report_variables(parsed, path, &format!("service {}: ", named.service))
+    }
+
+    /// Reports what the parser has found in a file, and returns its variables. `about` begins the messages.
+    fn report_variables(&mut self, parsed: Parsed, path: &str, about: &str) -> BTreeMap<String, String> {
         let file = self.name(path);
-        let about = format!("service {service}: ");
-        for Problem { line, text } in problems {
-            self.report.error(Position { line, column: 1, ..file }, format!("{about}{text}"));
+        let at = |line| Position { line, column: 1, ..file };
+        for Problem { line, text } in parsed.problems {
+            self.report.error(at(line), format!("{about}{text}"));
         }
-        for (line, name) in unset {
-            self.note_unset(name, Position { line, column: 1, ..file }, &about);
+        for Problem { line, text } in parsed.warnings {
+            self.report.warning(at(line), "", text);
         }
-        found
+        for (line, name) in parsed.unset {
+            self.note_unset(name, at(line), about);
+        }
+        for correction in parsed.corrections {
+            let at = at(correction.at.line);
+            self.corrections.found.insert(at, Correction { at, ..correction });
+        }
+        parsed.found
     }
 
     /// Returns the text of a file. A missing file is an error only if `needed` has the position that refers to it.

@@ -3,6 +3,7 @@
 mod broken;
 mod export;
 mod isolated;
+mod kept;
 mod page;
 mod plan;
 mod ports;
@@ -10,6 +11,7 @@ mod random;
 mod reading;
 mod several;
 mod specs;
+mod values;
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind};

@@ -327,7 +327,7 @@ fn profiles() {
 }
 
 #[test]
-fn only_compose_keeps_a_dollar_without_a_name() {
+fn a_dollar_without_a_name_is_kept() {
     let machine = Machine::new("services: {a: {image: x, environment: {A: '$(date) $1 $B 5$'}}}");
     let machine = machine.variable("B", "b");
     let read = |is_local| {
@@ -336,7 +336,7 @@ fn only_compose_keeps_a_dollar_without_a_name() {
         project.services["a"].environment.0["A"].clone()
     };
     assert_eq!(read(true).as_deref(), Some("$(date) $1 b 5$"));
-    assert_eq!(read(false), None);
+    assert_eq!(read(false), read(true));
 }
 
 #[test]

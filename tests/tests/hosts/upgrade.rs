@@ -9,6 +9,7 @@ mod held;
 mod level;
 mod stacks;
 mod trial;
+mod values;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

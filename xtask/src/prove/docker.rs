@@ -1,10 +1,11 @@
-//! The long forms that need a running Docker swarm.
+//! The long forms that need Docker.
 
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use super::{Verdict, long_form};
+use crate::rings::environment;
 use crate::{package, program, workspace};
 
 /// Beginning of the output of `dockerd --version` for the release whose API swarmd implements.
@@ -27,6 +28,18 @@ pub(super) fn adopt() -> Result<Verdict> {
         return Ok(Verdict::Skipped("Postgres is not installed: apt-get install postgresql".into()));
     }
     long_form("hosts", &["adopt::stacks_move"], &[])
+}
+
+pub(super) fn values() -> Result<Verdict> {
+    let release = environment::release("0.5.0");
+    let release = match environment::DOCKER_CLIENTS.install().and(release) {
+        Ok(release) => release,
+        Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
+    };
+    let mut paths = environment::variables();
+    paths.push(("SWARM_RELEASED_VALUES", release));
+    let variables: Vec<_> = paths.iter().filter_map(|(name, path)| Some((*name, path.to_str()?))).collect();
+    long_form("stack", &["values::"], &variables)
 }
 
 /// Returns why the `dockerd` in PATH cannot be used.

@@ -24,18 +24,20 @@ pub struct Tool {
     pub tests: (&'static str, &'static str),
 }
 
+/// Debian has docker 20.10 and Compose 1.
+pub const DOCKER_CLIENTS: Tool = Tool {
+    directory: "swarmd-docker-29.5",
+    packages: &["docker-cli=29.5", "docker-buildx=0.34", "docker-compose=5.5"],
+    programs: &[
+        ("SWARM_DOCKER", "docker"),
+        ("SWARM_BUILDX", "docker-buildx"),
+        ("SWARM_COMPOSE", "docker-compose"),
+    ],
+    tests: ("hosts", "docker_"),
+};
+
 pub const TOOLS: &[Tool] = &[
-    // Debian has docker 20.10 and Compose 1.
-    Tool {
-        directory: "swarmd-docker-29.5",
-        packages: &["docker-cli=29.5", "docker-buildx=0.34", "docker-compose=5.5"],
-        programs: &[
-            ("SWARM_DOCKER", "docker"),
-            ("SWARM_BUILDX", "docker-buildx"),
-            ("SWARM_COMPOSE", "docker-compose"),
-        ],
-        tests: ("hosts", "docker_"),
-    },
+    DOCKER_CLIENTS,
     Tool {
         directory: "swarmd-s3",
         packages: &["minio-server"],
@@ -101,6 +103,14 @@ pub fn all_releases() -> Result<Vec<PathBuf>> {
     let (given, all) = (dirs.iter().filter(|dir| dir.is_dir()).count(), recorded().count());
     ensure!(given >= all, "{RELEASES} names {given} of {all} releases");
     Ok(dirs)
+}
+
+/// Returns the directory of the release with this name beside the checkout.
+pub fn release(name: &str) -> Result<PathBuf> {
+    let (_, commit) = recorded().find(|(known, _)| *known == name).context("no such release")?;
+    find_release(&shared(), commit).with_context(|| {
+        format!("release {name} is missing: put its binaries in ../shared/releases/{commit}")
+    })
 }
 
 fn releases_in(shared: &Path) -> Result<Vec<PathBuf>> {

@@ -17,6 +17,7 @@ mod exec;
 mod follow;
 mod follower;
 mod image;
+mod kept_values;
 mod label;
 mod limit;
 mod logs;
@@ -40,6 +41,7 @@ use clap::{Parser, Subcommand};
 use self::node::Node;
 use self::project::FileFlags;
 use super::docker::plugin;
+use crate::command::stack::source::Machine;
 use crate::docker_api::DockerApi;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
@@ -226,8 +228,12 @@ pub(crate) async fn run(args: plugin::Args, globals: &Globals) -> Outcome {
                 // Also those that are not chosen.
                 files.profile = vec!["*".to_owned()];
             }
-            let project = files.project(command.services())?;
+            let machine = Machine::default();
+            let mut project = files.project_on(command.services(), &machine)?;
             let node = node(&project.name);
+            if command.creates_containers() {
+                project = Box::pin(kept_values::apply(project, &machine, &node)).await?;
+            }
             Box::pin(with_files(command, &project, &node)).await
         }
         command => {
@@ -287,6 +293,11 @@ impl ComposeCommand {
                 | ComposeCommand::Up(_)
                 | ComposeCommand::Watch(_)
         )
+    }
+
+    fn creates_containers(&self) -> bool {
+        use ComposeCommand::{Create, Run, Scale, Up, Watch};
+        matches!(self, Create(_) | Run(_) | Scale(_) | Up(_) | Watch(_))
     }
 
     /// Returns the services that the command names.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use swarm_stack::model::{self, Service};
-use swarm_stack::{Choice, Loaded, Message, Source, Unresolved, Written};
+use swarm_stack::{Choice, Corrections, Kept, Loaded, Message, Source, Unresolved, Written};
 
 use super::order::{self, Needs};
 use super::plan::Found;
@@ -60,14 +60,19 @@ pub(super) struct Project {
     pub(super) left_out: BTreeSet<String>,
     /// True if `config` shows objects that no service uses.
     pub(super) has_unused: bool,
+    choice: Choice,
     loaded: Loaded,
 }
 
 impl FileFlags {
     /// Reads the project. `services`: those that the command names, whose profiles are chosen too.
     pub(super) fn project(&self, services: &[String]) -> Outcome<Project> {
-        let machine = Machine::default();
-        let mut project = Project::read(&self.choice(services, &machine)?, &machine)?;
+        self.project_on(services, &Machine::default())
+    }
+
+    /// Does the same as [`FileFlags::project`] with a source that can read the files again.
+    pub(super) fn project_on(&self, services: &[String], machine: &Machine) -> Outcome<Project> {
+        let mut project = Project::read(self.choice(services, machine)?, machine)?;
         project.has_unused = self.all_resources;
         Ok(project)
     }
@@ -161,6 +166,10 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
+pub(super) fn warn(warnings: &[Message]) {
+    output::warnings(&warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+}
+
 /// Prints errors, and returns the one of the command.
 fn invalid(errors: &[Message]) -> Failure {
     errors.iter().for_each(|error| output::note(&error.to_string()));
@@ -188,9 +197,26 @@ fn project_name(name: &str, is_given: bool) -> Result<String, String> {
 
 impl Project {
     /// Reads the files of a choice that has a folder. Prints warnings and errors.
-    fn read(choice: &Choice, source: &dyn Source) -> Outcome<Project> {
-        let mut loaded = swarm_stack::load(choice, source);
-        output::warnings(&loaded.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+    fn read(choice: Choice, source: &dyn Source) -> Outcome<Project> {
+        let loaded = swarm_stack::load(&choice, source);
+        warn(&loaded.warnings);
+        warn(&loaded.corrections.warnings());
+        Project::new(choice, loaded, source)
+    }
+
+    /// Reads the files again, with the values of 0.5.0 for these texts; none if the project is not valid with them.
+    pub(super) fn with_kept(&self, kept: &Kept, source: &dyn Source) -> Option<Project> {
+        let choice = Choice { kept: kept.clone(), ..self.choice.clone() };
+        let loaded = swarm_stack::load(&choice, source);
+        loaded.project.as_ref()?;
+        Project::new(choice, loaded, source).ok()
+    }
+
+    pub(super) fn corrections(&self) -> &Corrections {
+        &self.loaded.corrections
+    }
+
+    fn new(choice: Choice, mut loaded: Loaded, source: &dyn Source) -> Outcome<Project> {
         let Some(model) = loaded.project.take() else {
             return Err(invalid(&loaded.errors));
         };
@@ -202,7 +228,7 @@ impl Project {
         };
         let (files, left_out) = (choice.files.iter().map(absolute).collect(), loaded.left_out.clone());
         let folder = choice.folder.clone().unwrap_or_default();
-        Ok(Project { name, folder, files, model, left_out, has_unused: false, loaded })
+        Ok(Project { name, folder, files, model, left_out, has_unused: false, choice, loaded })
     }
 
     /// Reads a project from a text.
@@ -228,7 +254,7 @@ impl Project {
         }
         let files = vec!["compose.yaml".to_owned()];
         let choice = Choice { files, folder: Some("/srv/shop".into()), is_local: true, ..Choice::default() };
-        Project::read(&choice, &Text(text)).unwrap()
+        Project::read(choice, &Text(text)).unwrap()
     }
 
     /// Returns the image of a service. One without `image` gets a name when it is built.

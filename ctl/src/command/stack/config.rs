@@ -150,11 +150,8 @@ mod tests {
     #[test]
     fn a_missing_file_is_an_error_with_its_name() {
         let line = Line::try_parse_from(["config", "-c", "/nowhere/compose.yaml"]).unwrap();
-        let loaded = line.args.files.load(
-            None,
-            &super::super::source::Machine::default(),
-            line.args.files.compose_file.clone(),
-        );
+        let choice = line.args.files.choice(None, line.args.files.compose_file.clone());
+        let loaded = swarm_stack::load(&choice, &super::super::source::Machine::default());
         assert!(
             loaded.errors[0].to_string().starts_with("/nowhere/compose.yaml: cannot read it: No such file")
         );

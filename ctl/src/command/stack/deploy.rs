@@ -10,7 +10,7 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::stack::Removal;
 use swarm_types::time::Clock;
 
-use super::files::FileFlags;
+use super::files::{Checked, FileFlags};
 use super::images::Resolve;
 use super::prepare::{Finisher, Prepared, prepare};
 use super::{change, prune};
@@ -62,7 +62,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(super) fn read(&self) -> Outcome<StackSpec> {
+    pub(super) fn read(&self) -> Outcome<Checked> {
         self.files.stack(&self.stack)
     }
 }

@@ -5,7 +5,7 @@ use swarm_stack::plan::Step;
 
 use super::change;
 use super::deploy::in_detail;
-use super::files::FileFlags;
+use super::files::{Checked, FileFlags};
 use super::images::Resolve;
 use super::prepare::{Prepared, prepare};
 use crate::client::Client;
@@ -33,7 +33,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(super) fn read(&self) -> Outcome<StackSpec> {
+    pub(super) fn read(&self) -> Outcome<Checked> {
         self.files.stack(&self.stack)
     }
 }

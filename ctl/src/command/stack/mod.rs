@@ -10,6 +10,7 @@ pub(super) mod export;
 mod files;
 mod history;
 mod images;
+mod kept_values;
 mod ls;
 mod member;
 mod prepare;
@@ -68,6 +69,10 @@ pub(crate) async fn run(command: StackCommand, globals: &Globals) -> Outcome {
         _ => None,
     };
     let client = Client::connect(globals).await?;
+    let read = match read {
+        Some(checked) => Some(Box::pin(kept_values::apply(checked, &client)).await?),
+        None => None,
+    };
     match (command, read) {
         (StackCommand::Deploy(args), Some(stack)) => deploy::run(&args, &stack, &client).await,
         (StackCommand::Diff(args), Some(stack)) => diff::run(&args, &stack, &client).await,

@@ -130,7 +130,11 @@ fn new_settings(stack: &StackSpec, cluster: &Cluster) -> Vec<&'static swarm_prot
 
 /// Returns the names of secrets whose content has changed. Only the managers can compare it, because they never return
 /// the content.
-async fn changed_secrets(stack: &StackSpec, cluster: &Cluster, client: &Client) -> Outcome<Vec<String>> {
+pub(super) async fn changed_secrets(
+    stack: &StackSpec,
+    cluster: &Cluster,
+    client: &Client,
+) -> Outcome<Vec<String>> {
     let is_there = |name: &str| {
         let mut secrets = cluster.data.iter().filter(|data| data.kind == DataKind::Secret);
         secrets.any(|data| data.spec.annotations.name == name)

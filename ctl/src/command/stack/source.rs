@@ -1,34 +1,39 @@
 //! Source of stack files and variables: this machine's files, environment and standard input.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{Error, ErrorKind, Read};
 
 /// Implements `Source` for this machine.
 #[derive(Debug, Default)]
 pub(in crate::command) struct Machine {
-    /// Content of the standard input, stored because it can be read only once.
-    input: RefCell<Option<Vec<u8>>>,
+    /// Results of reads by path and limit. A pipe can be read only once, and the files of a stack may be loaded several times.
+    known: RefCell<BTreeMap<(String, usize), Vec<u8>>>,
+}
+
+fn read(path: &str, most: usize) -> std::io::Result<Vec<u8>> {
+    let start = |reader: &mut dyn Read| {
+        let mut bytes = Vec::new();
+        reader.take(most as u64).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    if path == "-" {
+        return start(&mut std::io::stdin().lock());
+    }
+    let mut file = File::open(path)?;
+    if file.metadata()?.is_dir() {
+        return Err(Error::new(ErrorKind::IsADirectory, "it is a directory"));
+    }
+    start(&mut file)
 }
 
 impl swarm_stack::Source for Machine {
     fn read(&self, path: &str, most: usize) -> std::io::Result<Vec<u8>> {
-        let start = |reader: &mut dyn Read| {
-            let mut bytes = Vec::new();
-            reader.take(most as u64).read_to_end(&mut bytes).map(|_| bytes)
-        };
-        if path == "-" {
-            let mut input = self.input.borrow_mut();
-            if input.is_none() {
-                *input = Some(start(&mut std::io::stdin().lock())?);
-            }
-            return Ok(input.clone().unwrap_or_default());
+        match self.known.borrow_mut().entry((path.to_owned(), most)) {
+            Entry::Occupied(known) => Ok(known.get().clone()),
+            Entry::Vacant(new) => Ok(new.insert(read(path, most)?).clone()),
         }
-        let mut file = File::open(path)?;
-        if file.metadata()?.is_dir() {
-            return Err(Error::new(ErrorKind::IsADirectory, "it is a directory"));
-        }
-        start(&mut file)
     }
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()

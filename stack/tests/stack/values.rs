@@ -1,0 +1,155 @@
+//! Compares the values of generated texts and env files with those of `docker compose config` and `docker stack config`.
+//!
+//! `values/recorded.jsonl` has their results and those of 0.5.0. `cargo xtask prove values` runs the programs.
+#![allow(clippy::unwrap_used)]
+
+mod record;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarm_stack::{Choice, Kept, load, specs};
+
+use super::Machine;
+
+const RECORDED: &str = include_str!("values/recorded.jsonl");
+const CASES: usize = 5000;
+/// Environment of every case. `U` is not set.
+const VARIABLES: [(&str, &str); 2] = [("S", "set"), ("E", "")];
+
+/// Texts for which we differ from Compose on purpose.
+const EXCEPTIONS: [&str; 4] = [
+    // Compose reads a variable without a name after the value.
+    "\"${S?${U-ü0}\" =}\" # c",
+    "\"${U:-{$O }\"=\"\"",
+    "\n:${U--a\"}a\\\\",
+    // We accept a default with a line break, as 0.5.0 does, and a word after the quote, as Compose does.
+    "\"\n${S? }${E:-${F}b\n$S}${S}\"a",
+];
+
+/// The value of `V`, or `unset`; none if the files are refused.
+type Reading = Option<String>;
+
+/// A text in one of the places `yaml`, `env_file` and `.env`.
+#[derive(Debug)]
+struct Case {
+    place: String,
+    text: String,
+}
+
+impl Case {
+    /// Returns the files by name.
+    fn files(&self) -> BTreeMap<&'static str, String> {
+        let line = format!("V={}\n", self.text);
+        let (keys, others) = match self.place.as_str() {
+            "yaml" => (format!("environment: {{V: {}}}", json!(self.text)), vec![]),
+            "env_file" => (
+                "environment: {O: own}, env_file: [first.env, v.env]".to_owned(),
+                vec![("first.env", "F=first\n".to_owned()), ("v.env", line)],
+            ),
+            _ => ("environment: {V: '${V-unset}'}".to_owned(), vec![(".env", line)]),
+        };
+        let yaml = format!("services:\n  a: {{image: a, {keys}}}\n");
+        others.into_iter().chain([("compose.yaml", yaml)]).collect()
+    }
+
+    fn read(&self, is_local: bool, kept: Kept) -> Reading {
+        let with_file = |machine: Machine, (name, text)| machine.file(&format!("/app/{name}"), text);
+        let machine = self.files().into_iter().fold(Machine::default(), with_file);
+        let machine = VARIABLES.iter().fold(machine, |machine, (name, value)| machine.variable(name, value));
+        let choice = Choice { files: vec!["compose.yaml".into()], is_local, kept, ..Choice::default() };
+        let loaded = load(&choice, &machine);
+        // As `stack config` does. It refuses invalid templates.
+        if !is_local {
+            specs(&loaded, "a", &machine).stack?;
+        }
+        let project = loaded.project?;
+        let value = project.services["a"].environment.0.get("V").cloned().flatten();
+        Some(value.unwrap_or_else(|| "unset".into()))
+    }
+}
+
+/// A case with the results of the other programs.
+#[derive(Debug)]
+struct Recorded {
+    case: Case,
+    compose: Reading,
+    docker_stack: Reading,
+    released_compose: Reading,
+    released_stack: Reading,
+}
+
+impl Recorded {
+    /// Returns a line of the recording, in which `true` stands for the result of Compose.
+    fn line(&self) -> String {
+        let others = [&self.docker_stack, &self.released_compose, &self.released_stack];
+        let others = others.map(|other| if *other == self.compose { json!(true) } else { json!(other) });
+        format!("{}\n", json!([self.case.place, self.case.text, self.compose, others]))
+    }
+
+    fn parse(line: &str) -> Recorded {
+        let (place, text, compose, others): (_, _, Reading, [Value; 3]) = serde_json::from_str(line).unwrap();
+        let reading =
+            |value: Value| if value == true { compose.clone() } else { value.as_str().map(Into::into) };
+        let [docker_stack, released_compose, released_stack] = others.map(reading);
+        Recorded { case: Case { place, text }, compose, docker_stack, released_compose, released_stack }
+    }
+
+    /// Checks one of our two commands, and returns the rule that applies to it.
+    fn check(&self, is_local: bool) -> Result<&'static str, String> {
+        let released = if is_local { &self.released_compose } else { &self.released_stack };
+        let (now, kept) = (self.case.read(is_local, Kept::None), self.case.read(is_local, Kept::All));
+        // `docker stack` does not read `.env`.
+        let is_dockers = !is_local && self.case.place != ".env" && *released == self.docker_stack;
+        let (rule, holds) = match (&self.compose, released) {
+            _ if self.compose == *released => ("was as in Compose", now == self.compose),
+            (Some(_), Some(_)) if is_dockers => ("stays as in `docker stack`", now == *released),
+            (Some(_), Some(_)) => ("has a corrected value", now == self.compose),
+            // Docker's daemon refuses it too.
+            (Some(value), None) if !is_local && value.contains("{{") => {
+                ("is an invalid template", now.is_none())
+            }
+            (Some(_), None) => ("is accepted now", now == self.compose),
+            (None, _) => ("stays accepted, although Compose refuses it", now.is_some()),
+        };
+        match holds && (released.is_none() || kept == *released) {
+            true => Ok(rule),
+            false => Err(format!("{rule}: local {is_local}, now {now:?}, kept {kept:?}: {}", self.line())),
+        }
+    }
+}
+
+#[test]
+fn values_are_those_of_compose() {
+    assert_eq!(RECORDED.lines().count(), CASES);
+    let (mut counts, mut wrong) = (BTreeMap::<String, usize>::new(), Vec::new());
+    for recorded in RECORDED.lines().map(Recorded::parse) {
+        for (command, is_local) in [("compose", true), ("stack", false)] {
+            match recorded.check(is_local) {
+                Ok(rule) => *counts.entry(format!("{command}: {rule}")).or_default() += 1,
+                Err(_) if EXCEPTIONS.contains(&recorded.case.text.as_str()) => {
+                    *counts.entry(format!("{command}: is an exception")).or_default() += 1;
+                }
+                Err(why) => wrong.push(why),
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} are wrong:\n{}", wrong.len(), wrong[..wrong.len().min(40)].concat());
+    expect_test::expect![[r#"
+        {
+            "compose: has a corrected value": 381,
+            "compose: is accepted now": 340,
+            "compose: is an exception": 4,
+            "compose: stays accepted, although Compose refuses it": 358,
+            "compose: was as in Compose": 3917,
+            "stack: has a corrected value": 372,
+            "stack: is accepted now": 547,
+            "stack: is an exception": 4,
+            "stack: is an invalid template": 14,
+            "stack: stays accepted, although Compose refuses it": 353,
+            "stack: stays as in `docker stack`": 3,
+            "stack: was as in Compose": 3707,
+        }
+    "#]]
+    .assert_debug_eq(&counts);
+}

@@ -1,0 +1,105 @@
+//! Generates the cases, and runs Docker's clients and 0.5.0 on them.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use swarm_types::id::{IdSource, Seed};
+
+use super::{CASES, Case, Reading, Recorded, VARIABLES};
+
+const PLAIN: &str =
+    r#"a|b|n|t|0|101| | |$|$|$$|$S|$U|${S}|${E}|{|}|#| #|'|"|\|\|\\|\$|\"|-|:|=|!|(|ü|$O|${F}"#;
+const OPERATORS: &str = "${U:-|${U-|${S:-|${E:-|${E-|${S:+|${U+|${S?|${E:?|${";
+
+struct Generator(IdSource);
+
+impl Generator {
+    fn pick<'a>(&mut self, all: &'a str) -> &'a str {
+        let all: Vec<&str> = all.split('|').collect();
+        all[usize::try_from(self.0.below(all.len() as u64)).unwrap()]
+    }
+
+    fn text(&mut self, depth: u64) -> String {
+        let count = 1 + self.0.below(5 - depth);
+        let part = |_| match self.0.below(20) {
+            0 => self.pick("\n|\n|\t").to_owned(),
+            1..=4 if depth < 2 => {
+                [self.pick(OPERATORS), &self.text(depth + 1), self.pick("}|}|}|}|}|")].concat()
+            }
+            _ => self.pick(PLAIN).to_owned(),
+        };
+        (0..count).map(part).collect()
+    }
+
+    fn case(&mut self) -> Case {
+        let place = self.pick("yaml|yaml|env_file|env_file|.env");
+        let quote = if place == "yaml" { "" } else { self.pick(r#"||"|"|'"#) };
+        let after = if quote.is_empty() { "" } else { self.pick("|||||| # c|a") };
+        Case { place: place.into(), text: format!("{quote}{}{quote}{after}", self.text(0)) }
+    }
+}
+
+struct Programs {
+    compose: PathBuf,
+    docker: PathBuf,
+    released: PathBuf,
+}
+
+impl Programs {
+    /// Finds the programs, and unpacks that of the release into `dir`.
+    fn find(dir: &Path) -> Programs {
+        let path =
+            |name: &str| PathBuf::from(std::env::var_os(name).unwrap_or_else(|| panic!("{name} is not set")));
+        let release = path("SWARM_RELEASED_VALUES");
+        let mut released = release.join("swarmctl");
+        if !released.exists() {
+            let unpacked = Command::new("xz").arg("-dc").arg(release.join("swarmctl.xz")).output().unwrap();
+            assert!(unpacked.status.success(), "{} has no swarmctl", release.display());
+            released = dir.join("swarmctl");
+            std::fs::write(&released, unpacked.stdout).unwrap();
+            std::fs::set_permissions(&released, PermissionsExt::from_mode(0o755)).unwrap();
+        }
+        Programs { compose: path("SWARM_COMPOSE"), docker: path("SWARM_DOCKER"), released }
+    }
+
+    fn record(&self, case: Case, dir: &Path) -> Recorded {
+        std::fs::create_dir(dir).unwrap();
+        case.files().iter().for_each(|(name, text)| std::fs::write(dir.join(name), text).unwrap());
+        let unescaped = |reading: Reading| reading.map(|value| value.replace("$$", "$"));
+        let recorded = Recorded {
+            compose: unescaped(run(&self.compose, "-p a config --format json", dir)),
+            docker_stack: run(&self.docker, "stack config -c compose.yaml", dir),
+            released_compose: unescaped(run(&self.released, "compose -p a config --format json", dir)),
+            released_stack: unescaped(run(&self.released, "stack config -c compose.yaml", dir)),
+            case,
+        };
+        std::fs::remove_dir_all(dir).unwrap();
+        recorded
+    }
+}
+
+fn run(program: &Path, words: &str, dir: &Path) -> Reading {
+    let mut command = Command::new(program);
+    command.args(words.split(' ')).current_dir(dir).env_clear().envs(VARIABLES);
+    // A plugin of this machine would run in place of `swarmctl compose`.
+    let output = command.env("HOME", dir).env("SWARM_PLUGIN_PATH", "").output().unwrap();
+    if !output.status.success() {
+        return None;
+    }
+    let printed: serde_json::Value = serde_yaml::from_slice(&output.stdout).unwrap();
+    Some(match &printed["services"]["a"]["environment"]["V"] {
+        serde_json::Value::Null => "unset".to_owned(),
+        value => value.as_str().unwrap_or_else(|| panic!("{words}: {value:?} is no text")).to_owned(),
+    })
+}
+
+#[test]
+#[ignore = "needs Docker's clients and takes minutes: cargo xtask prove values"]
+fn the_recording_is_that_of_the_programs() {
+    let dir = tempfile::tempdir().unwrap();
+    let programs = Programs::find(dir.path());
+    let mut generator = Generator(IdSource::new(Seed(1)));
+    let lines = (0..CASES).map(|_| programs.record(generator.case(), &dir.path().join("a")).line());
+    expect_test::expect_file!["recorded.jsonl"].assert_eq(&lines.collect::<String>());
+}
