@@ -95,7 +95,7 @@ fn run(program: &Path, words: &str, dir: &Path) -> Reading {
 }
 
 #[test]
-#[ignore = "needs Docker's clients and takes minutes: cargo xtask prove values"]
+#[ignore = "takes minutes: cargo xtask prove values"]
 fn the_recording_is_that_of_the_programs() {
     let dir = tempfile::tempdir().unwrap();
     let programs = Programs::find(dir.path());
