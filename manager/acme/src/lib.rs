@@ -6,38 +6,25 @@ mod external;
 mod proof;
 mod resolver;
 pub mod tls_alpn;
+mod transport;
 
-use std::pin::Pin;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::Bytes;
-use http::header::{DATE, HeaderMap, RETRY_AFTER, USER_AGENT};
-use http_body_util::{BodyExt, Full};
 use instant_acme::{
-    Account, AccountCredentials, BodyWrapper, BytesResponse, CertificateIdentifier, Challenge, ChallengeType,
-    Error, HttpClient, Identifier, Key, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AccountCredentials, CertificateIdentifier, Challenge, ChallengeType, Error, Identifier, Key,
+    NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
 };
-use reqwest::{Certificate, Client};
 use rustls_pki_types::CertificateDer;
 use swarm_manager_core::domain::certificate::{Failure, Setback};
 use swarm_sys::error::chain;
-use swarm_sys::lock;
 use swarm_types::domain::acme::AcmeAccount;
 use swarm_types::time::Timestamp;
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 
-use dns::HookError;
 pub use external::ExternalAccount;
 pub use proof::Method;
+use transport::{Cause, Https, content};
 
-/// Time limit for one answer of the authority.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Time limit for connecting to it.
-const CONNECT: Duration = Duration::from_secs(10);
-/// Longest answer in bytes. A chain of certificates has a few thousand.
-const LONGEST: usize = 1 << 20;
 /// Most changes of an order's state until it must be over.
 const STEPS: usize = 8;
 /// Limits of the time until the renewal window is read again (RFC 9773, section 4.3.2).
@@ -45,104 +32,6 @@ const AGAIN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_sec
 
 /// Remedy for a server whose certificate cannot be verified.
 const ISSUER: &str = ": pass the certificate of the CA that issued this server's certificate with --ca FILE";
-
-type Cause = Box<dyn std::error::Error + Send + Sync>;
-
-/// Sends the requests of the ACME client.
-#[derive(Clone)]
-struct Https {
-    client: Client,
-    /// Time until the next attempt that the last refusal has requested.
-    retry_after: Arc<Mutex<Option<Duration>>>,
-}
-
-impl Https {
-    fn new(roots_pem: &str) -> Result<Self, reqwest::Error> {
-        // Only fails if there is one.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let client = Client::builder()
-            .tls_certs_merge(Certificate::from_pem_bundle(roots_pem.as_bytes())?)
-            .https_only(true)
-            // Required in every request (RFC 8555, section 6.1).
-            .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")))
-            .connect_timeout(CONNECT)
-            .timeout(PATIENCE)
-            .build()?;
-        Ok(Self { client, retry_after: Arc::default() })
-    }
-
-    async fn send(
-        self,
-        request: http::Request<BodyWrapper<Bytes>>,
-    ) -> Result<http::Response<Full<Bytes>>, Cause> {
-        let (mut parts, body) = request.into_parts();
-        let Ok(body) = body.collect().await;
-        parts.headers.remove(USER_AGENT);
-        let request = self.client.request(parts.method, parts.uri.to_string()).headers(parts.headers);
-        let mut answer = request.body(body.to_bytes()).send().await?;
-        let mut response = http::Response::new(());
-        *response.status_mut() = answer.status();
-        response.headers_mut().clone_from(answer.headers());
-        if !answer.status().is_success() {
-            *lock(&self.retry_after) = retry_after(answer.headers());
-        }
-        let content = content(&mut answer).await?;
-        Ok(response.map(|()| Full::new(content.into())))
-    }
-
-    /// Returns the failure that an error of the client stands for.
-    fn failure(&self, error: &Error) -> Failure {
-        let requested = lock(&self.retry_after).take().unwrap_or_default();
-        let (setback, text, retry_after) = match error {
-            Error::Api(problem) => {
-                (setback(problem), format!("the CA returned an error: {}", words(problem)), requested)
-            }
-            Error::Json(e) => {
-                (Setback::Unavailable, format!("invalid ACME response from the CA: {e}"), requested)
-            }
-            Error::Timeout(until) => {
-                let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
-                (Setback::Unavailable, "the CA has not finished yet".into(), wait.unwrap_or_default())
-            }
-            Error::Other(e) if e.is::<HookError>() => (Setback::Unavailable, e.to_string(), requested),
-            other => (Setback::Unavailable, format!("connect to the CA: {}", chain(other)), requested),
-        };
-        Failure { setback, text, retry_after }
-    }
-}
-
-impl HttpClient for Https {
-    fn request(
-        &self,
-        request: http::Request<BodyWrapper<Bytes>>,
-    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let this = self.clone();
-        Box::pin(async move { this.send(request).await.map(BytesResponse::from).map_err(Error::Other) })
-    }
-}
-
-/// Reads the body of an answer.
-async fn content(answer: &mut reqwest::Response) -> Result<Vec<u8>, Cause> {
-    let mut content = Vec::new();
-    while let Some(part) = answer.chunk().await? {
-        content.extend_from_slice(&part);
-        if content.len() > LONGEST {
-            return Err("the response is larger than 1 MB".into());
-        }
-    }
-    Ok(content)
-}
-
-/// Parses `Retry-After`: seconds, or a date, which is compared with the date of the answer.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let until = text(RETRY_AFTER)?;
-    if let Ok(seconds) = until.trim().parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = |text: &str| OffsetDateTime::parse(text, &Rfc2822).ok();
-    (date(until)? - date(text(DATE)?)?).try_into().ok()
-}
 
 fn setback(problem: &Problem) -> Setback {
     let kind = problem.r#type.as_deref().unwrap_or_default();
@@ -393,6 +282,8 @@ async fn failed_challenge(order: &mut Order) -> Option<Problem> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use base64::Engine;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
