@@ -1,5 +1,5 @@
 //! Linux helpers that several crates need: atomic replacement of files, recursive removal of folders, processes, mounts,
-//! Unix sockets that pass open files, netlink, listening sockets, look-ups of names, name servers, errors with their causes,
+//! Unix sockets that pass open files, netlink, listening sockets, long-lived TCP connections, look-ups of names, name servers, errors with their causes,
 //! the program's own build, work whose panic ends the process.
 
 pub mod build;
@@ -15,6 +15,7 @@ pub mod netlink;
 pub mod process;
 mod raw;
 pub mod resolv_conf;
+pub mod tcp;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod tree;

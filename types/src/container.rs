@@ -12,6 +12,7 @@ mod mount;
 pub mod security_label;
 pub mod setting;
 pub mod signal;
+pub mod syslog;
 pub mod tmpfs;
 pub mod user_namespace;
 pub mod volume;

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 pub use data::{Data, Scope};
 pub use error::{Evaluated, Place, Reason, TemplateError};
-pub use function::{joined, usage};
+pub use function::{joined, title, usage};
 pub use value::Value;
 
 use parse::Node;

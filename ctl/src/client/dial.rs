@@ -11,7 +11,7 @@ use swarm_identity::credentials::Credentials;
 use swarm_identity::handshake;
 use swarm_identity::tls::TlsIdentity;
 use swarm_sys::error::chain;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 
 use super::{Stream, local};
 use crate::endpoint::Target;
@@ -117,8 +117,8 @@ impl Address {
         match self {
             Address::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
             Address::Tcp(host, identity) => {
-                let stream = TcpStream::connect(host).await?;
-                stream.set_nodelay(true)?;
+                // No limit: a program in a container may leave its input unread for long.
+                let stream = swarm_sys::tcp::connect(host, None).await?;
                 secure(stream, identity, protocol).await
             }
             Address::Relay(path, identity) => {

@@ -65,6 +65,17 @@ pub fn usage(name: &str, given: usize) -> TemplateError {
     Reason::Use(format!("{name} cannot be used with {given}")).into()
 }
 
+/// Returns the text with a capital at the start of each word, as Docker's function `title` does.
+pub fn title(text: &str) -> String {
+    let mut before = ' ';
+    let letter = |c: char| {
+        let first = !before.is_alphanumeric() && !matches!(before, '_' | '\'');
+        before = c;
+        if first { c.to_uppercase().collect::<String>() } else { c.to_string() }
+    };
+    text.chars().map(letter).collect()
+}
+
 /// Joins texts, and refuses a result that is too long.
 pub fn joined(parts: impl IntoIterator<Item = String>, with: &str) -> Evaluated<String> {
     let mut out = String::new();

@@ -2,10 +2,13 @@
 
 use super::data::{Data, Scope};
 use super::error::Evaluated;
-use super::function::{joined, usage};
+use super::function::{joined, title, usage};
 use super::value::Value;
 use super::{Template, TemplateError};
 use crate::meta::Labels;
+
+/// Most spaces that `pad` adds on one side.
+const MOST_PADDING: i128 = 1024;
 
 /// Returns the tag of a container. `attributes`: the labels and variables that the driver's options select.
 pub fn render(
@@ -23,13 +26,32 @@ fn map(pairs: &Labels) -> Value {
     Value::Object(pairs.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect())
 }
 
+fn json(value: &Value) -> String {
+    let escaped = |letter: char| match letter {
+        '"' | '\\' => format!("\\{letter}"),
+        _ if letter < ' ' => format!("\\u{:04x}", u32::from(letter)),
+        _ => letter.to_string(),
+    };
+    let quoted = |text: &str| format!("\"{}\"", String::from_iter(text.chars().map(escaped)));
+    let entry = |(name, value): &(String, Value)| format!("{}:{}", quoted(name), json(value));
+    match value {
+        Value::Null => "null".to_owned(),
+        Value::Bool(is_true) => is_true.to_string(),
+        Value::Whole(number) => number.to_string(),
+        Value::Fraction(number) => number.to_string(),
+        Value::Text(text) => quoted(text),
+        Value::List(all) => format!("[{}]", Vec::from_iter(all.iter().map(json)).join(",")),
+        Value::Object(all) => format!("{{{}}}", Vec::from_iter(all.iter().map(entry)).join(",")),
+    }
+}
+
 struct TagScope<'a> {
     attributes: &'a Labels,
 }
 
 impl Scope for TagScope<'_> {
     fn functions(&self) -> &[&str] {
-        &["join", "lower", "split", "truncate", "upper"]
+        &["join", "json", "lower", "pad", "split", "title", "truncate", "upper"]
     }
 
     fn call<'a>(&self, name: &str, args: &[Data<'a>]) -> Evaluated<Data<'a>> {
@@ -38,6 +60,13 @@ impl Scope for TagScope<'_> {
         Ok(match (name, values.as_slice()) {
             ("lower", [Text(text)]) => Data::new(text.to_lowercase()),
             ("upper", [Text(text)]) => Data::new(text.to_uppercase()),
+            ("title", [Text(text)]) => Data::new(title(text)),
+            ("json", [value]) => Data::new(json(value)),
+            ("pad", [Text(text), Whole(_), Whole(_)]) if text.is_empty() => Data::new(""),
+            ("pad", [Text(text), Whole(before @ 0..=MOST_PADDING), Whole(after @ 0..=MOST_PADDING)]) => {
+                let spaces = |count: i128| String::from_iter((0..count).map(|_| ' '));
+                Data::new(format!("{}{text}{}", spaces(*before), spaces(*after)))
+            }
             ("split", [Text(text), Text(at)]) => {
                 Data::new(List(text.split(at.as_str()).map(Value::from).collect()))
             }
@@ -92,6 +121,8 @@ mod tests {
             (r#"{{index .ContainerLabels "a.b"}}{{index .ContainerLabels "none"}}"#, "c"),
             (r#"{{ with split .ImageName ":" }}{{join . "_"}}{{end}}"#, "shop_1"),
             (r#"{{index (split .Name ".") 0 | upper}}-{{truncate .Name 5}}"#, "WEB-web.1"),
+            ("{{title .Name}}{{pad .ImageName 1 2}}{{pad `` 1 1}}", "Web.1.Abc shop:1  "),
+            (r#"{{json .ContainerLabels}}{{json (split "\"a,b" ",")}}"#, r#"{"a.b":"c"}["\"a","b"]"#),
             ("{{(.ExtraAttributes nil).STAGE}}", "test"),
         ] {
             assert_eq!(tag(text).as_deref(), Ok(expected), "{text}");

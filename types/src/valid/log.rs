@@ -40,7 +40,9 @@ pub fn log(driver: &LogDriver) -> Result<(), Invalid> {
             format!("`{name}`: use json-file, local, journald, syslog, gelf, fluentd or none"),
         );
     }
-    if let Some(odd) = driver.options.keys().find(|key| !is_log_option(name, key)) {
+    // As in Docker, the options of the default driver may stay when the output is discarded.
+    let of_options = if name == "none" { "" } else { name };
+    if let Some(odd) = driver.options.keys().find(|key| !is_log_option(of_options, key)) {
         return invalid("log-opt", format!("unknown option `{odd}` for log driver `{name}`"));
     }
     log_rotation(&driver.options)?;
@@ -106,6 +108,7 @@ mod tests {
                 "",
             ),
             ("syslog", "syslog-address=tcp+tls://a syslog-tls-cert=/c syslog-tls-key=/k", ""),
+            ("none", "max-size=1m", ""),
             ("gelf", "tag=a", "gelf-address is required"),
             ("gelf", "gelf-address=tcp://a:1 gelf-compression-type=none", "needs an address with udp://"),
             ("gelf", "gelf-address=udp://a:1 gelf-compression-level=10", "use -1 to 9"),

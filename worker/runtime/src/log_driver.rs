@@ -7,6 +7,7 @@
 //! queue.rs ──lines──▶ format.rs ──batch──▶ connection.rs ──▶ collector        sender.rs: the loop of one container
 //! ```
 
+mod address;
 mod connection;
 mod format;
 mod queue;

@@ -1,5 +1,5 @@
-//! The ring `machines`: the README's quick start on a fresh Debian 12, the self-test, `exec`, a health check, a floating
-//! address and a reboot.
+//! The ring `machines`: the README's quick start on a fresh Debian 12, the self-test, `exec`, a health check, the
+//! journal, a floating address and a reboot.
 
 use anyhow::{Result, ensure};
 
@@ -16,6 +16,13 @@ const CHECKED_SERVICE: &str = "mkdir -m 777 /srv/checked
     --mount type=bind,src=/srv/checked,dst=/state nginx:1 sh -c 'mkdir /state/failed && exit 1; exec /usr/sbin/nginx'";
 const CHECKED_RESPONDS: &str =
     "curl -fsS -m 20 http://10.0.0.1:8080; swarmctl exec checked grep nginx /tmp/checked";
+
+/// Writes a line, a long one that is sent in two parts, and a label with two lines.
+const JOURNAL_SERVICE: &str = r#"swarmctl service create -d --no-resolve-image --name journal --restart-condition none \
+    --log-driver journald --log-opt tag=shop --log-opt labels=note --container-label "note=$(printf 'a\nb')" \
+    nginx:1 sh -c 'echo hello; printf "%20000s\n" end'"#;
+const JOURNAL_HAS_LINES: &str = r#"journalctl -t shop -o json MESSAGE=hello | grep -F '"NOTE":"a\nb"'
+    journalctl -t shop -o cat --all CONTAINER_PARTIAL_ORDINAL=2 CONTAINER_PARTIAL_LAST=true | grep -c ' end$'"#;
 
 /// systemd-networkd removes addresses that it has not configured. Prints the longest gap in seconds of the machine's own clock,
 /// which a busy host does not stretch.
@@ -75,6 +82,9 @@ pub fn run(bed: &Testbed) -> Result<()> {
     bed.step("a health check and a restart");
     machine.ok(CHECKED_SERVICE)?;
     machine.until_ok(CHECKED_RESPONDS)?;
+    bed.step("the log driver journald");
+    machine.ok(JOURNAL_SERVICE)?;
+    machine.until_ok(JOURNAL_HAS_LINES)?;
 
     bed.step("a floating address, and a restart of systemd-networkd");
     machine.ok("swarmctl address add 10.0.0.50")?;

@@ -1,6 +1,6 @@
 //! Docker's functions of templates, beside Go's.
 
-use swarm_types::template::{Data, Evaluated, Reason, Scope, Value, joined, usage};
+use swarm_types::template::{Data, Evaluated, Reason, Scope, Value, joined, title, usage};
 
 use super::{Json, to_json};
 
@@ -52,16 +52,6 @@ pub(super) fn label<'a>(labels: &Data<'a>, key: &str) -> Data<'a> {
     let text = labels.value.as_deref().and_then(Value::as_text).unwrap_or_default();
     let mut pairs = text.split(',').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     Data::new(pairs.find(|(known, _)| *known == key).map_or("", |(_, value)| value))
-}
-
-fn title(text: &str) -> String {
-    let mut before = ' ';
-    let letter = |c: char| {
-        let first = !before.is_alphanumeric() && !matches!(before, '_' | '\'');
-        before = c;
-        if first { c.to_uppercase().collect::<String>() } else { c.to_string() }
-    };
-    text.chars().map(letter).collect()
 }
 
 fn split<'a>(text: &str, at: &str) -> Data<'a> {

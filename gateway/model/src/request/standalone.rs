@@ -132,6 +132,8 @@ impl Create {
         if self.healthcheck.has_shell() && self.shell.first().is_some_and(|shell| shell != "/bin/sh") {
             warnings.push("Shell has no effect here: the health check runs in /bin/sh.".into());
         }
+        let log = LogDriver { name: host.log_config.r#type.clone(), options: host.log_config.config.clone() };
+        warnings.extend(swarm_types::container::syslog::warnings(&log));
         let mounts = mounts(&self, &mut host)?;
         let (own, networks) = std::mem::take(&mut self.networking_config).read(
             &host.network_mode,

@@ -276,6 +276,7 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     warnings.extend(label_domain::middleware::warnings(view, spec));
     warnings.extend(crate::volume::shared::warning(view, spec));
     warnings.extend(super::daemon_socket::warnings(spec));
+    warnings.extend(swarm_types::container::syslog::warnings(&spec.task.container.log));
     warnings.extend(crate::job::cronjob::warning(spec));
     warnings.extend(label_domain::warnings(view, spec));
     warnings.extend(domain::control::warning(view, spec));

@@ -8,6 +8,7 @@ mod syslog;
 use std::hash::{BuildHasher, RandomState};
 
 use swarm_types::container::log::Transport;
+use swarm_types::time::zone::TimeZone;
 use swarm_worker_shim::config::Forwarding;
 use swarm_worker_shim::log::{Line, Stream};
 
@@ -55,12 +56,49 @@ pub(super) trait Format: Send {
     fn add(&mut self, line: &Line<'_>, batch: &mut Batch);
 }
 
-pub(super) fn new(settings: &Forwarding, transport: Transport) -> Box<dyn Format> {
+pub(super) fn new(settings: &Forwarding, transport: Transport, zone: fn() -> TimeZone) -> Box<dyn Format> {
     match settings.driver.as_str() {
         "fluentd" => Box::new(fluentd::Fluentd::new(settings)),
         "gelf" => Box::new(gelf::Gelf::new(settings, transport)),
         "journald" => Box::new(journald::Journald::new(settings)),
-        _ => Box::new(syslog::Syslog::new(settings, transport)),
+        _ => Box::new(syslog::Syslog::new(settings, transport, zone())),
+    }
+}
+
+/// Returns the time zone of the host; UTC if it has none.
+pub(super) fn host_zone() -> TimeZone {
+    let data = std::fs::read("/etc/localtime").ok();
+    data.and_then(|data| TimeZone::from_tzif(&data).ok()).unwrap_or_default()
+}
+
+/// A part of a long line. The collector can join the parts by their ID.
+#[derive(Clone)]
+struct Part {
+    id: String,
+    /// From 1.
+    number: u32,
+    /// Time of the first part.
+    time_ns: u64,
+}
+
+/// The last part of the long line that standard output, and standard error, is in.
+#[derive(Default)]
+struct LongLines([Option<Part>; 2]);
+
+impl LongLines {
+    /// Returns which part the next line is; none if it is whole.
+    fn part(&mut self, line: &Line<'_>) -> Option<Part> {
+        let last = &mut self.0[usize::from(line.stream == Stream::Stderr)];
+        let part = match last.take() {
+            Some(last) => Part { number: last.number.saturating_add(1), ..last },
+            None if line.partial => {
+                let id = String::from_iter([(); 4].map(|()| format!("{:016x}", unique())));
+                Part { id, number: 1, time_ns: line.time_ns }
+            }
+            None => return None,
+        };
+        *last = line.partial.then(|| part.clone());
+        Some(part)
     }
 }
 

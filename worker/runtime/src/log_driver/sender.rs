@@ -11,6 +11,7 @@ use swarm_worker_shim::config::Forwarding;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::address::Addresses;
 use super::connection::Connection;
 use super::format::{self, Batch, Format};
 use super::queue::Queue;
@@ -43,6 +44,7 @@ pub(super) struct Sender<S> {
     source: S,
     driver: LogDriver,
     collector: Collector,
+    addresses: Addresses,
     queue: Arc<Mutex<Queue>>,
     format: Box<dyn Format>,
     /// Lines that were read and are not sent yet.
@@ -57,9 +59,19 @@ impl<S: Source> Sender<S> {
         let driver = super::driver(settings);
         let collector = driver.collector().map_err(io::Error::other)?;
         let collector = collector.ok_or_else(|| io::Error::other("the log driver has no collector"))?;
-        let format = format::new(settings, collector.transport);
-        let batch = Batch::default();
-        Ok(Sender { source, driver, collector, queue, format, batch, connection: None, pause: RETRY.0 })
+        let format = format::new(settings, collector.transport, format::host_zone);
+        let (addresses, batch) = Default::default();
+        Ok(Sender {
+            source,
+            driver,
+            collector,
+            addresses,
+            queue,
+            format,
+            batch,
+            connection: None,
+            pause: RETRY.0,
+        })
     }
 
     pub(super) fn address(&self) -> String {
@@ -119,7 +131,7 @@ impl<S: Source> Sender<S> {
         let usable = self.connection.take().and_then(Connection::if_usable);
         let connection = self.connection.insert(match usable {
             Some(connection) => connection,
-            None => Connection::open(&self.collector, &self.driver).await?,
+            None => Connection::open(&self.collector, &self.driver, &mut self.addresses).await?,
         });
         if self.batch.lines == 0 {
             self.source.set_error(String::new());
@@ -131,7 +143,7 @@ impl<S: Source> Sender<S> {
         }
         let is_full = self.batch.is_full();
         {
-            // The connection is kept, because a new one would lose the lines in its buffers.
+            // The connection is kept, because a new one would repeat the batch.
             let mut sending = std::pin::pin!(connection.send(&mut self.batch));
             match timeout(STALLED, &mut sending).await {
                 Ok(result) => result?,

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use swarm_types::container::log::Transport;
+use swarm_types::time::zone::TimeZone;
 use swarm_worker_shim::config::LogSettings;
 use swarm_worker_shim::log::{Line, Stream, Writer, encode};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -192,9 +194,9 @@ async fn a_collector_that_does_not_read_is_reported() {
     let (socket, settings) = closed_port();
     let listener = socket.listen(1).unwrap();
     let mut container = Container::start(&settings, 100 << 20);
-    let _unread = accept(&listener).await;
+    let unread = accept(&listener).await;
     write(&mut container.log, std::iter::repeat_n("x".repeat(16_000), 1500));
-    container.until(|report| report.sent > 0).await;
+    unread.readable().await.unwrap();
     tokio::time::pause();
     container.until(|report| report.error.contains("does not accept data")).await;
 }
@@ -252,12 +254,54 @@ fn syslog_and_journald_have_their_formats() {
         ),
     ] {
         let mut batch = format::Batch::default();
-        format::new(&settings(driver, &[option]), transport).add(&line, &mut batch);
+        format::new(&settings(driver, &[option]), transport, TimeZone::default).add(&line, &mut batch);
         assert_eq!(
             String::from_utf8_lossy(&batch.bytes),
             expected.replace("PID", &std::process::id().to_string())
         );
     }
+}
+
+/// Returns the records of lines, each of which is partial if it ends with `…`, on a host in Berlin.
+fn records(settings: &Forwarding, lines: &[&str]) -> String {
+    let mut format = format::new(settings, Transport::Tcp, || TimeZone::parse("Europe/Berlin").unwrap());
+    let mut batch = format::Batch::default();
+    for text in lines {
+        let (time_ns, partial) = (1_797_858_845_123_456_789, text.ends_with('…'));
+        format.add(&Line { time_ns, stream: Stream::Stdout, partial, content: text.as_bytes() }, &mut batch);
+    }
+    String::from_utf8(batch.bytes).unwrap()
+}
+
+#[test]
+fn syslog_has_local_times_and_no_empty_records() {
+    let expected = format!("<30>Dec 21 14:14:05 web[{}]: a\n", std::process::id());
+    assert_eq!(records(&settings("syslog", &[]), &["", "a"]), expected);
+}
+
+#[test]
+fn the_journal_gets_values_with_several_lines_and_the_parts_of_long_lines() {
+    let settings = Forwarding { fields: [("KEY".into(), "a\nb".into())].into(), ..settings("journald", &[]) };
+    let text = records(&settings, &["one…", "two", "three"]);
+    assert_eq!(text.matches("KEY\n\x03\0\0\0\0\0\0\0a\nb\nMESSAGE=").count(), 3);
+    let parts = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("CONTAINER_PARTIAL_")));
+    let id = parts[0];
+    assert_eq!(parts, [id, "ORDINAL=1", "LAST=false", "MESSAGE=true", id, "ORDINAL=2", "LAST=true"]);
+}
+
+/// The collector reads nothing, so most lines are still in the node's kernel when it resets the connection.
+#[tokio::test]
+async fn lines_that_tcp_has_not_delivered_are_sent_again() {
+    let (socket, settings) = closed_port();
+    socket.set_recv_buffer_size(1024).unwrap();
+    let listener = socket.listen(8).unwrap();
+    let mut container = Container::start(&settings, 1 << 20);
+    write(&mut container.log, 0..300);
+    let unread = accept(&listener).await;
+    unread.readable().await.unwrap();
+    drop(unread);
+    assert_eq!(numbers(accept(&listener).await, 300).await, Vec::from_iter(0..300));
+    assert_eq!(container.end().await, (300, 0));
 }
 
 proptest! {

@@ -8,7 +8,7 @@ use rmp::encode::{write_array_len, write_ext_meta, write_map_len, write_str_len,
 use swarm_worker_shim::config::Forwarding;
 use swarm_worker_shim::log::{Line, Stream};
 
-use super::{Batch, Format, unique};
+use super::{Batch, Format, LongLines, Part, unique};
 
 type Written = Result<(), Box<dyn Error>>;
 
@@ -17,16 +17,7 @@ pub(super) struct Fluentd {
     fields: BTreeMap<String, String>,
     has_nanoseconds: bool,
     wants_ack: bool,
-    /// The long line that standard output, and standard error, is in.
-    long: [Option<LongLine>; 2],
-}
-
-/// A line in several parts, which the collector can join by their ID.
-struct LongLine {
-    id: String,
-    parts: u32,
-    /// Time of the first part, which all parts have.
-    time_ns: u64,
+    long: LongLines,
 }
 
 impl Fluentd {
@@ -39,11 +30,11 @@ impl Fluentd {
             fields,
             has_nanoseconds: driver.flag("fluentd-sub-second-precision") == Some(true),
             wants_ack: driver.flag("fluentd-request-ack") == Some(true),
-            long: [None, None],
+            long: LongLines::default(),
         }
     }
 
-    fn write(&self, line: &Line<'_>, long: Option<&LongLine>, batch: &mut Batch) -> Written {
+    fn write(&self, line: &Line<'_>, long: Option<&Part>, batch: &mut Batch) -> Written {
         let out = &mut batch.bytes;
         write_array_len(out, 4)?;
         text(out, self.tag.as_bytes())?;
@@ -62,7 +53,7 @@ impl Fluentd {
         if let Some(long) = long {
             pair(out, "partial_message", "true")?;
             pair(out, "partial_id", &long.id)?;
-            pair(out, "partial_ordinal", long.parts.to_string())?;
+            pair(out, "partial_ordinal", long.number.to_string())?;
             pair(out, "partial_last", (!line.partial).to_string())?;
         }
         write_map_len(out, self.wants_ack.into())?;
@@ -76,15 +67,8 @@ impl Fluentd {
 
 impl Format for Fluentd {
     fn add(&mut self, line: &Line<'_>, batch: &mut Batch) {
-        let stream = usize::from(line.stream == Stream::Stderr);
-        let first = || {
-            let id = String::from_iter([(); 4].map(|()| format!("{:016x}", unique())));
-            LongLine { id, parts: 0, time_ns: line.time_ns }
-        };
-        let long = self.long[stream].take().or_else(|| line.partial.then(first));
-        let long = long.map(|long| LongLine { parts: long.parts.saturating_add(1), ..long });
+        let long = self.long.part(line);
         self.write(line, long.as_ref(), batch).expect("a Vec takes every write, and no text has 4 GiB");
-        self.long[stream] = long.filter(|_| line.partial);
     }
 }
 
