@@ -269,6 +269,8 @@ pub(super) struct Info {
     pub(super) security_options: Vec<String>,
     pub(super) docker_root_dir: String,
     pub(super) default_runtime: String,
+    #[serde(default)]
+    pub(super) logging_driver: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -119,7 +119,8 @@ impl Dockerds {
             let some = |json: &Value, keys: &[&str]| {
                 Value::from_iter(keys.iter().map(|key| (*key, json[key].clone())))
             };
-            let mut known = some(&info, &["SecurityOptions", "DockerRootDir", "DefaultRuntime"]);
+            let mut known =
+                some(&info, &["SecurityOptions", "DockerRootDir", "DefaultRuntime", "LoggingDriver"]);
             known["Swarm"] = some(&info["Swarm"], &["NodeID", "ControlAvailable"]);
             json!({
                 "info": known,

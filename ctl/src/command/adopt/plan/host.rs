@@ -46,6 +46,15 @@ pub(super) fn check(world: World<'_, '_>, plan: &mut Plan<'_>) {
                     mount.source
                 ));
             }
+            let driver = host.docker.info.logging_driver.as_str();
+            let has_driver =
+                !service.spec.task.container.log.name.is_empty() || facts.settings.log_driver.is_some();
+            if !has_driver && !["", "json-file", "local", "none"].contains(&driver) {
+                notes.insert(format!(
+                    "Docker on {hostname} sends logs with {driver} by default, and here they would stay on the node: run `swarmctl update \
+                     --log-driver {driver}` with the `log-opts` of its daemon.json as --log-opt"
+                ));
+            }
             if host.docker.info.default_runtime == "nvidia" && service.spec.task.generic.is_empty() {
                 notes.insert(format!(
                     "Docker on {hostname} gives GPUs to containers by its default runtime: here a service must reserve them"

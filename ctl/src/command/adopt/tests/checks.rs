@@ -124,6 +124,18 @@ fn a_gpu_that_no_node_declares_is_refused() {
 }
 
 #[test]
+fn a_default_log_driver_is_named_until_the_cluster_has_one() {
+    let mut case = Case::new();
+    let is_named = |case: &Case| case.accepts(&SHOP).contains("Docker on w1 sends logs with gelf by default");
+    case.host("w1").docker.info.logging_driver = "json-file".into();
+    assert!(!case.accepts(&SHOP).contains("sends logs"));
+    case.host("w1").docker.info.logging_driver = "gelf".into();
+    assert!(is_named(&case));
+    case.facts.settings.log_driver = Some(Default::default());
+    assert!(!is_named(&case));
+}
+
+#[test]
 fn remapped_users_cannot_write_to_their_bind_mounts() {
     let mut case = Case::new();
     case.host("w2").docker.info.security_options.push("name=userns".into());
