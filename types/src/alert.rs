@@ -82,6 +82,8 @@ kinds! {
     WaitsForData = 16 "waits-for-data",
     /// Clients of a node do not reach domains, published ports or tasks on other nodes.
     NetworkProblem = 17 "network-problem",
+    /// Nodes cannot send the lines of containers to a log collector.
+    LogCollector = 1430 "log-collector",
     /// A floating address has no working holder, or its hook fails.
     FloatingAddress = 1100 "floating-address",
     /// The last run of a job with a schedule has failed.
@@ -111,7 +113,7 @@ kinds! {
 pub struct AlertKey {
     /// Kind of the alert.
     pub kind: AlertKind,
-    /// Id of the service or node, or name of the domain; empty for the cluster.
+    /// Id of the service or node, name of the domain, or address of the log collector; empty for the cluster.
     pub subject: String,
 }
 

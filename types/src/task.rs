@@ -310,6 +310,11 @@ impl Task {
         (has_exited || status.state == TaskState::Complete)
             .then(|| self.assigned_at.max(self.meta.created_at))
     }
+    /// Returns the log driver of the task's spec, or else the default that the task was given.
+    pub fn log_driver(&self) -> crate::container::LogDriver {
+        let own = &self.spec.container.log;
+        self.default_log.as_ref().map_or_else(|| own.clone(), |default| own.over(default))
+    }
     /// True if the task has ended and its slot was removed. It stays only for its logs.
     pub fn is_only_history(&self) -> bool {
         self.desired_state == TaskState::Remove && !self.is_live()

@@ -51,8 +51,8 @@ pub fn plan(task: &Task, node: &NodeFacts) -> Result<ContainerPlan, ExpandError>
         }
     };
     let mut with_log = task.spec.clone();
-    if let Some(default) = &task.default_log {
-        Arc::make_mut(&mut with_log).container.log = spec.log.over(default);
+    if task.default_log.is_some() {
+        Arc::make_mut(&mut with_log).container.log = task.log_driver();
     }
     Ok(ContainerPlan {
         spec: with_log,

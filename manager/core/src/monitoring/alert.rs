@@ -14,6 +14,7 @@ pub mod control_loop;
 mod current;
 pub(super) mod data;
 pub(super) mod job_run;
+mod log_collector;
 mod machine;
 mod manager;
 mod missing;
@@ -79,6 +80,8 @@ pub struct Measured {
     pub backup_error: Option<String>,
     /// Pool of volumes of each machine that answers and has one.
     pub pools: BTreeMap<NodeId, Pool>,
+    /// Reasons why nodes cannot send to log collectors, by the address of the collector.
+    pub log_errors: BTreeMap<String, BTreeMap<NodeId, String>>,
     /// The leader and the names of its control loops that have panicked; none if all of them run.
     pub failed_loops: Option<(NodeId, Vec<String>)>,
     /// Signs that the leader or the network is overloaded.

@@ -7,6 +7,7 @@
 //! Start:   [`Query::about`], [`Query::diagnose`].
 
 mod history;
+mod log_collector;
 mod node;
 mod remedy;
 mod service;
@@ -221,7 +222,7 @@ fn counted<N: fmt::Display + PartialEq + From<u8>>(number: N, noun: &str) -> Str
 }
 
 /// Joins up to three names, and counts the others.
-fn listed(names: &[String]) -> String {
+pub(super) fn listed(names: &[String]) -> String {
     match names.split_at_checked(3) {
         Some((first, others)) if !others.is_empty() => {
             format!("{} and {} more", first.join(", "), others.len())

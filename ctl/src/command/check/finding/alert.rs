@@ -52,6 +52,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             | AlertKind::NodeDown
             | AlertKind::DaemonSilent
             | AlertKind::NetworkProblem
+            | AlertKind::LogCollector
             | AlertKind::FloatingAddress
             | AlertKind::ClusterBackup
             | AlertKind::CertificateEnds => return None,

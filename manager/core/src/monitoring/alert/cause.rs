@@ -76,6 +76,7 @@ pub(super) fn rank(kind: AlertKind) -> u8 {
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::LogCollector
         | AlertKind::FloatingAddress
         | AlertKind::ServerErrors => 0,
         AlertKind::ManagerAway
@@ -146,6 +147,7 @@ pub(super) fn causes(key: &AlertKey, measured: &Measured) -> Vec<AlertKey> {
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::LogCollector
         | AlertKind::FloatingAddress
         | AlertKind::ServerErrors => Vec::new(),
     }

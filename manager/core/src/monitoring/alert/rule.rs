@@ -45,6 +45,7 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found.extend(super::standby::conditions(view, measured, now));
     found.extend(super::address::conditions(view));
     found.extend(backup::condition(measured));
+    found.extend(super::log_collector::conditions(view, measured));
     found.extend(super::control_loop::condition(view, measured));
     found.extend(super::admin_certificate::conditions(view, now));
     found.extend(certificate::conditions(view, measured, now));
@@ -148,6 +149,7 @@ pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> boo
         | AlertKind::Failover
         | AlertKind::WaitsForData
         | AlertKind::NetworkProblem
+        | AlertKind::LogCollector
         | AlertKind::FloatingAddress
         | AlertKind::OutOfMemory
         | AlertKind::UpdateFailed

@@ -1,6 +1,7 @@
 //! Alerts of a simulated cluster, whose conditions are checked every 15 seconds.
 
 mod domains;
+mod logs;
 mod services;
 
 use std::sync::Arc;

@@ -16,7 +16,9 @@ use swarm_types::task::resources::Resources;
 use swarm_types::task::state::TaskState;
 
 use super::trial::Step;
-use super::{Action, Finding, MOST_SHOWN, Query, Remedy, Topic, counted, history, remedy, waiting};
+use super::{
+    Action, Finding, MOST_SHOWN, Query, Remedy, Topic, counted, history, log_collector, remedy, waiting,
+};
 use crate::node::absence::has_left;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
@@ -27,6 +29,8 @@ use crate::volume::standby::switchover;
 pub(super) fn findings(query: &Query<'_>, node: &Node) -> Vec<Finding> {
     let view = query.view;
     let mut found = vec![state(view, node), load(view, node)];
+    let tasks = view.tasks_on_node(&node.id).map(AsRef::as_ref);
+    found.extend(log_collector::findings(view, &view.node_name(&node.id), tasks));
     let may_come = |task: &Task| {
         task.status.state == TaskState::Pending
             && task.status.reason != TaskReason::WaitsForService

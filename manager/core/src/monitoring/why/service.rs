@@ -17,7 +17,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 
 use super::waiting::{self, waits};
-use super::{Finding, MOST_SHOWN, Query, Topic, counted, remedy, task};
+use super::{Finding, MOST_SHOWN, Query, Topic, counted, log_collector, remedy, task};
 use crate::monitoring::rollout::{self, Since};
 use crate::monitoring::slot::runs;
 use crate::monitoring::verdict::Verdict;
@@ -50,6 +50,7 @@ pub(super) fn findings(query: &Query<'_>, service: &Service, verdict: &Verdict) 
     let paused = failure.map(|failure| format!("rebalancing has stopped: {}", failure.text));
     found.extend(paused.map(|text| Finding::new(Topic::State, &service.spec.annotations.name, text)));
     found.extend(closed_ports(query, service));
+    found.extend(log_collector::findings(view, &service.spec.annotations.name, tasks().map(AsRef::as_ref)));
     found.extend(groups.iter().take(MOST_SHOWN).map(|group| waiting::finding(view, service, group, None)));
     found.extend(nodes_without_task(view, service));
     found.extend(current.iter().take(MOST_SHOWN).flat_map(|task| task::of_slot(query, service, task)));

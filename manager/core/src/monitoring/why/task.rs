@@ -14,7 +14,9 @@ use swarm_types::task::origin::{Choice, Criterion};
 use swarm_types::task::state::TaskState;
 
 use super::trial::Step;
-use super::{Action, Finding, Query, Remedy, Topic, counted, history, remedy, span, task_name, waiting};
+use super::{
+    Action, Finding, Query, Remedy, Topic, counted, history, log_collector, remedy, span, task_name, waiting,
+};
 use crate::node::absence::is_away;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
@@ -35,7 +37,8 @@ pub(super) fn findings(query: &Query<'_>, task: &Task) -> Vec<Finding> {
     let groups = waiting::groups(view, service);
     let own = groups.iter().find(|group| group.iter().any(|other| other.id == task.id));
     let wait = own.map(|group| waiting::finding(view, service, group, None));
-    wait.into_iter().chain(of_slot(query, service, task)).collect()
+    let logs = log_collector::findings(view, &task_name(view, task), [task].into_iter());
+    wait.into_iter().chain(of_slot(query, service, task)).chain(logs).collect()
 }
 
 /// Returns the state of the task of a pre-deploy step. It has no slot, and is never replaced.

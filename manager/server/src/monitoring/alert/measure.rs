@@ -24,6 +24,9 @@ const NODE_LIMIT: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 200;
 /// Most nodes that are called for one look at the alerts.
 const PER_ROUND: usize = 500;
+/// Limits for the log collectors of one node, whose addresses are stored in alerts.
+const MOST_COLLECTORS: usize = 10;
+const LONGEST_ADDRESS: usize = 300;
 
 /// Returns what the leader knows without calling a node or reading a certificate.
 pub(crate) fn known(shared: &Shared, view: &View) -> Measured {
@@ -72,6 +75,11 @@ pub(super) async fn measure(shared: &Arc<Shared>, machines: &mut Machines) -> Me
         measured.machines.insert(node, *machine);
         measured.requests.insert(node, requests(answer));
         measured.served.insert(node, certificates(answer));
+        let failing = answer.log_collectors.iter().filter(|one| !one.error.is_empty());
+        for collector in failing.filter(|one| one.address.len() <= LONGEST_ADDRESS).take(MOST_COLLECTORS) {
+            let errors = measured.log_errors.entry(collector.address.clone()).or_default();
+            errors.insert(node, collector.error.clone());
+        }
         if let Some(v1::PoolState { used_bytes, free_bytes, error }) = answer.pool.clone() {
             measured.pools.insert(node, Pool { used_bytes, free_bytes, error });
         }
