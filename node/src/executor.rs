@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use swarm_types::network::set::NetworkProblem;
+use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::{NetworkStatus, NoNetworks, TaskNetworks};
@@ -32,6 +33,9 @@ pub(crate) async fn open(
     crate::user_namespaces::set_up(&args.state_dir, args.user_namespaces)?;
     let shim = shim(args)?;
     let reserve = host_reserve(args, machine_resources())?;
+    for warning in Declared::warnings(&args.generic_resources) {
+        tracing::warn!(warning, "check --generic-resource");
+    }
     let settings = Settings {
         dir: args.state_dir.clone(),
         cgroup_parent: args.cgroup_parent.clone(),
@@ -44,7 +48,7 @@ pub(crate) async fn open(
         insecure_registries: args.insecure_registries.clone(),
         registry_mirrors: args.registry_mirrors.clone(),
         allow_host_access: args.allow_host_access,
-        generic_resources: swarm_types::task::generic::Declared::of(&args.generic_resources)
+        generic_resources: Declared::of(&args.generic_resources)
             .map_err(|why| anyhow::anyhow!("--generic-resource: {why}"))?,
         image_rules: Rules {
             disk_percent: args.image_disk_limit,

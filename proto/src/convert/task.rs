@@ -309,6 +309,7 @@ impl From<TaskReason> for Reason {
             TaskReason::ExitCode => Reason::ExitCode,
             TaskReason::WaitsForService => Reason::WaitsForService,
             TaskReason::WaitsForVolume => Reason::WaitsForVolume,
+            TaskReason::WaitsForGpu => Reason::WaitsForGpu,
             TaskReason::WaitsForData => Reason::WaitsForData,
             TaskReason::Killed => Reason::Killed,
         }
@@ -325,6 +326,7 @@ impl v1::TaskStatus {
             Ok(Reason::ExitCode) => TaskReason::ExitCode,
             Ok(Reason::WaitsForService) => TaskReason::WaitsForService,
             Ok(Reason::WaitsForVolume) => TaskReason::WaitsForVolume,
+            Ok(Reason::WaitsForGpu) => TaskReason::WaitsForGpu,
             Ok(Reason::WaitsForData) => TaskReason::WaitsForData,
             Ok(Reason::Killed) => TaskReason::Killed,
             // A newer version may send reasons that this one does not have.

@@ -2401,6 +2401,8 @@ pub mod task_status {
         WaitsForData = 7,
         /// The task was killed because it did not exit within its grace period.
         Killed = 8,
+        /// The task is waiting for the device of a GPU that it reserves.
+        WaitsForGpu = 9,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2418,6 +2420,7 @@ pub mod task_status {
                 Self::WaitsForVolume => "WAITS_FOR_VOLUME",
                 Self::WaitsForData => "WAITS_FOR_DATA",
                 Self::Killed => "KILLED",
+                Self::WaitsForGpu => "WAITS_FOR_GPU",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2432,6 +2435,7 @@ pub mod task_status {
                 "WAITS_FOR_VOLUME" => Some(Self::WaitsForVolume),
                 "WAITS_FOR_DATA" => Some(Self::WaitsForData),
                 "KILLED" => Some(Self::Killed),
+                "WAITS_FOR_GPU" => Some(Self::WaitsForGpu),
                 _ => None,
             }
         }

@@ -262,6 +262,7 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Cluster.founder_level"),
     harmless(7, "Network.is_removed"),
     harmless(7, "Service.earlier_writers"),
+    harmless(7, "TaskStatus.Reason.WAITS_FOR_GPU"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

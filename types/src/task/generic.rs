@@ -13,6 +13,11 @@ pub struct NamedResource {
     pub name: String,
 }
 
+/// True for a kind such as `gpu`, `NVIDIA-GPU` or `amd.com/gpu`.
+pub fn is_gpu(kind: &str) -> bool {
+    kind.to_ascii_lowercase().ends_with("gpu")
+}
+
 /// Generic resources of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Declared {
@@ -23,7 +28,8 @@ pub struct Declared {
 }
 
 impl Declared {
-    /// Reads pairs of a kind and a number or name. Of several numbers for a kind, the last one counts.
+    /// Reads pairs of a kind and a number or name. Several numbers for a kind of the form `vendor/class` are names, as AMD's
+    /// indexes are. For another kind, the last one counts.
     ///
     /// # Errors
     /// Returns the reason if a kind has both a number and names.
@@ -31,9 +37,10 @@ impl Declared {
         let mut all = Declared::default();
         for (kind, value) in pairs {
             let has_names = all.named.iter().any(|one| one.kind == *kind);
-            match value.parse() {
-                Ok(number) if !has_names => drop(all.counts.insert(kind.clone(), number)),
-                Err(_) if has_names || !all.counts.contains_key(kind) => {
+            let is_index = kind.contains('/') && has_several_numbers(pairs, kind);
+            match value.parse().ok().filter(|_| !is_index) {
+                Some(number) if !has_names => drop(all.counts.insert(kind.clone(), number)),
+                None if has_names || !all.counts.contains_key(kind) => {
                     let is_new = all.named.insert(NamedResource { kind: kind.clone(), name: value.clone() });
                     *all.counts.entry(kind.clone()).or_default() += u64::from(is_new);
                 }
@@ -42,6 +49,26 @@ impl Declared {
         }
         Ok(all)
     }
+
+    /// Returns a warning for each kind of GPU whose numbers look like indexes, and are read as counts.
+    pub fn warnings(pairs: &[(String, String)]) -> Vec<String> {
+        let kinds = BTreeSet::from_iter(pairs.iter().map(|(kind, _)| kind));
+        let is_misread =
+            |kind: &&String| is_gpu(kind) && !kind.contains('/') && has_several_numbers(pairs, kind);
+        let warning = |kind| {
+            format!(
+                "{kind} has several numbers, of which the last is the count of GPUs, and tasks get no devices: name each GPU by its \
+                 UUID, or by its index with the vendor, as in amd.com/gpu=0"
+            )
+        };
+        kinds.into_iter().filter(is_misread).map(warning).collect()
+    }
+}
+
+fn has_several_numbers(pairs: &[(String, String)], kind: &str) -> bool {
+    let numbers =
+        pairs.iter().filter(|(own, _)| own == kind).filter_map(|(_, value)| value.parse::<u64>().ok());
+    BTreeSet::from_iter(numbers).len() > 1
 }
 
 impl Task {
@@ -75,5 +102,15 @@ mod tests {
         assert_eq!(declared("gpu=A ssd=1 gpu=B gpu=A ssd=3"), Ok((vec![2, 3], 2)));
         assert!(declared("gpu=A gpu=2").is_err());
         assert!(declared("gpu=2 gpu=A").is_err());
+    }
+
+    #[test]
+    fn several_numbers_are_indexes_only_with_a_vendor() {
+        assert_eq!(declared("amd.com/gpu=0 amd.com/gpu=1"), Ok((vec![2], 2)));
+        assert_eq!(declared("amd.com/gpu=4 amd.com/gpu=4"), Ok((vec![4], 0)));
+        assert_eq!(declared("gpu=0 gpu=1"), Ok((vec![1], 0)));
+        let warnings =
+            |kind: &str| Declared::warnings(&["0", "1"].map(|value| (kind.into(), value.into()))).len();
+        assert_eq!(["gpu", "AMD-GPU", "amd.com/gpu", "ssd"].map(warnings), [1, 1, 0, 0]);
     }
 }

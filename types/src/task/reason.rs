@@ -18,6 +18,8 @@ pub enum TaskReason {
     WaitsForVolume,
     /// The task waits for the node with the newest data of a volume or directory, or for a user who chooses another copy.
     WaitsForData,
+    /// The task is prepared once its node has the device of a GPU that it reserves.
+    WaitsForGpu,
     /// The task was to stop, and was killed because it did not exit within its grace period.
     Killed,
 }

@@ -358,6 +358,8 @@ pub enum ExecError {
 /// Object that this node does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
+    /// The device of a reserved GPU. It may come later in a boot, so a task waits for it.
+    Gpu,
     /// Source of a bind mount.
     BindSource,
     /// Image.

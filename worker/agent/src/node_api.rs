@@ -132,7 +132,7 @@ impl NodeApi {
 pub(crate) fn status(error: ExecError) -> Status {
     match error {
         ExecError::Temporary(text) => Status::unavailable(shortened(text)),
-        ExecError::Fatal(text) | ExecError::Missing(Missing::BindSource, text) => {
+        ExecError::Fatal(text) | ExecError::Missing(Missing::BindSource | Missing::Gpu, text) => {
             Status::failed_precondition(shortened(text))
         }
         ExecError::Missing(Missing::Image, text) => {

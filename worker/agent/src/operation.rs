@@ -50,6 +50,7 @@ pub(crate) async fn perform(
     }
     match &outcome {
         // The status of a task shows why it cannot be prepared or started; that is no problem of this node.
+        Outcome::Failed(failure) if failure.reason == TaskReason::WaitsForGpu => {}
         Outcome::Failed(failure) if failure.temporary || matches!(op, Op::Shutdown | Op::Remove) => {
             warn!(task.id = %id, op = op.as_str(), error = failure.err, "operation failed, trying again");
         }
@@ -73,6 +74,9 @@ async fn execute(executor: Arc<dyn Executor>, task: &Task, op: Op, waits: &Waits
     outcome.unwrap_or_else(|e| match e {
         ExecError::Temporary(err) => failed(true, err),
         ExecError::Fatal(err) | ExecError::Missing(Missing::Image, err) => failed(false, err),
+        ExecError::Missing(Missing::Gpu, err) => {
+            Outcome::Failed(Failure { temporary: true, err, reason: TaskReason::WaitsForGpu })
+        }
         ExecError::Missing(Missing::BindSource, err) => {
             Outcome::Failed(Failure { temporary: false, err, reason: TaskReason::NoBindSource })
         }

@@ -292,11 +292,17 @@ impl Entry {
             self.retry = None;
             return outcome;
         };
-        let before = self.retry.filter(|r| r.op == op).map_or(0, |r| r.failures);
+        // The time of a wait uses up no attempts of what follows it.
+        let has_waited =
+            self.task.status.reason == TaskReason::WaitsForGpu && failure.reason != TaskReason::WaitsForGpu;
+        let before = self.retry.filter(|r| r.op == op && !has_waited).map_or(0, |r| r.failures);
         let failures = before.saturating_add(1);
         let wait = doubled(RETRY_MIN, RETRY_MAX, failures);
         self.retry = Some(Retry { op, failures, at: now.plus(wait) });
+        // A replacement would wait for the same GPU.
+        let waits = failure.reason == TaskReason::WaitsForGpu;
         let worth_it = match op {
+            _ if waits => true,
             Op::Prepare | Op::Start => failures < MAX_TRIES,
             // A process may be left, so these are retried without limit.
             Op::Wait | Op::Shutdown | Op::Remove => true,
@@ -305,7 +311,7 @@ impl Entry {
         // The number in the text changes the status with each attempt, so that users see progress in the
         // service's tasks.
         let err = match op {
-            Op::Prepare if temporary => format!("{} (try {failures} of {MAX_TRIES})", failure.err),
+            Op::Prepare if temporary && !waits => format!("{} (try {failures} of {MAX_TRIES})", failure.err),
             _ => failure.err,
         };
         Outcome::Failed(Failure { temporary, err, reason: failure.reason })

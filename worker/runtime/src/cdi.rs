@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use selection::{SpecFile, Specs};
-use swarm_types::task::generic::NamedResource;
+use swarm_types::task::generic::{NamedResource, is_gpu};
 use swarm_worker_shim::config::ContainerConfig;
 
 /// Folders with the specifications of this node. The last one takes precedence.
@@ -42,13 +42,30 @@ pub fn devices(folders: &[impl AsRef<Path>]) -> Vec<String> {
     Specs::read(&files(folders)).names()
 }
 
-/// Returns the qualified names of the devices of named resources. A resource whose kind no file describes has none.
+/// Reason why a named resource has no device.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NoDevice {
+    /// It is a GPU that no file describes. NVIDIA's toolkit writes its file at each boot, in no order with the daemon.
+    NotYet(String),
+    /// A file describes its kind but not its name, or several files match.
+    Wrong(String),
+}
+
+/// Returns the qualified names of the devices of named resources. A resource whose kind no file describes has none, unless it is a GPU
+/// and the task `needs_gpus`.
 ///
 /// # Errors
-/// The reason, if a file describes the kind of a resource but not its name.
-pub fn devices_of(folders: &[impl AsRef<Path>], resources: &[NamedResource]) -> Result<Vec<String>, String> {
+/// The first resource that lacks its device.
+pub fn devices_of(
+    folders: &[impl AsRef<Path>],
+    resources: &[NamedResource],
+    needs_gpus: bool,
+) -> Result<Vec<String>, NoDevice> {
     let specs = Specs::read(&files(folders));
-    resources.iter().filter_map(|one| specs.device_of(one).transpose()).collect()
+    resources
+        .iter()
+        .filter_map(|one| specs.device_of(one, needs_gpus && is_gpu(&one.kind)).transpose())
+        .collect()
 }
 
 /// Reads all specifications. Missing folders are skipped.

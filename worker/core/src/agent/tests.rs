@@ -241,6 +241,22 @@ fn failures_that_may_pass_are_tried_again() {
 }
 
 #[test]
+fn a_task_waits_for_its_gpu_without_a_limit_and_then_has_all_attempts() {
+    let mut b = Bench::new().connected();
+    b.assigned(set(1, &[task("a", TaskState::Running)]));
+    let mut fail = |reason| {
+        b.finished("a", Op::Prepare, Outcome::Failed(Failure { temporary: true, err: "why".into(), reason }));
+        b.now = b.now.plus(Duration::from_secs(10));
+        assert!(b.does(Input::Tick).contains("prepare a"));
+        b.agent.task("a".into()).expect("task").task().status.err.clone()
+    };
+    for _ in 0..10 {
+        assert_eq!(fail(TaskReason::WaitsForGpu), "why");
+    }
+    assert_eq!(fail(TaskReason::Other), "why (try 1 of 4)");
+}
+
+#[test]
 fn cut_off_tasks_go_on_and_their_statuses_are_owed() {
     let mut b = Bench::new().connected().running("a");
     assert_eq!(b.does(Input::Lost(LostReason::Broken)), "connect");

@@ -5,8 +5,9 @@ use std::io;
 use std::path::PathBuf;
 
 use swarm_types::container::cdi::{split_kind, split_name};
-use swarm_types::task::generic::NamedResource;
+use swarm_types::task::generic::{NamedResource, is_gpu};
 
+use super::NoDevice;
 use super::spec::{self, Device, Edits, Spec};
 
 /// File with a specification.
@@ -85,14 +86,15 @@ impl Specs {
         if missing.is_empty() { Ok(edits) } else { Err(self.unresolvable(&missing)) }
     }
 
-    /// Returns the qualified name of a resource's device; none if no file describes its kind.
+    /// Returns the qualified name of a resource's device; none if no file describes its kind, and it is not `is_needed`.
     pub(super) fn device_of(
         &self,
         NamedResource { kind, name }: &NamedResource,
-    ) -> Result<Option<String>, String> {
+        is_needed: bool,
+    ) -> Result<Option<String>, NoDevice> {
         // Guides for Docker Swarm use the kind `NVIDIA-GPU`, and the first part of a UUID.
         let lower = kind.to_ascii_lowercase();
-        let wanted = if lower.ends_with("-gpu") { "gpu" } else { &lower };
+        let wanted = if is_gpu(kind) && !kind.contains('/') { "gpu" } else { &lower };
         let is_of_kind = |spec: &&Spec| {
             spec.kind == *kind
                 || split_kind(&spec.kind).is_some_and(|(_, class)| class.eq_ignore_ascii_case(wanted))
@@ -109,14 +111,18 @@ impl Specs {
                 name.starts_with("GPU-") && own.strip_prefix(name).is_some_and(|rest| rest.starts_with('-'))
             });
         }
-        let why = match found.len() {
-            1 => return Ok(found.pop_first()),
+        let about = |why: String| format!("generic resource {kind}={name}: {why}");
+        match found.len() {
+            1 => Ok(found.pop_first()),
+            0 if is_needed => Err(NoDevice::NotYet(about(self.unresolvable(&[&format!("{wanted}={name}")])))),
             // An invalid file may be the one for this kind.
-            0 if of_kind.is_empty() && self.invalid.is_empty() => return Ok(None),
-            0 => self.unresolvable(&[&format!("{kind}={name}")]),
-            _ => format!("{} all match: use vendor/class as the kind", Vec::from_iter(found).join(", ")),
-        };
-        Err(format!("generic resource {kind}={name}: {why}"))
+            0 if of_kind.is_empty() && self.invalid.is_empty() => Ok(None),
+            0 => Err(NoDevice::Wrong(about(self.unresolvable(&[&format!("{kind}={name}")])))),
+            _ => {
+                let names = Vec::from_iter(found).join(", ");
+                Err(NoDevice::Wrong(about(format!("{names} all match: use vendor/class as the kind"))))
+            }
+        }
     }
 
     /// Adds the vendor to `gpu=NAME`: the first one whose GPUs the node describes.

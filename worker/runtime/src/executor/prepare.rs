@@ -31,6 +31,8 @@ impl RuntimeExecutor {
             }
             Some(_) => return Ok(()),
         };
+        // Before the image, whose registry would be called with each attempt of a task that waits.
+        let devices = self.devices_of_resources(task).await?;
         let container = &task.spec.container;
         let (image, own_mounts) = match container.is_web_interface() && !task.is_standalone() {
             true => self.web_interface().await?,
@@ -41,7 +43,9 @@ impl RuntimeExecutor {
         }
         let mut plan = plan(task, &self.facts()).map_err(fatal)?;
         plan.mounts.extend(own_mounts);
-        self.add_named_resources(task, &mut plan).await?;
+        if !devices.is_empty() {
+            std::sync::Arc::make_mut(&mut plan.spec).standalone.isolation.cdi_devices.extend(devices);
+        }
         self.find_docker_socket(&mut plan);
         self.check_sources(&plan).await?;
         let shared = networks::share(&self.containers, &mut plan)?;

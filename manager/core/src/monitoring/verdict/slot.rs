@@ -13,6 +13,7 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
@@ -173,7 +174,11 @@ fn of_waiting(query: &Query<'_>, standing: Standing<'_>, may_get_room: bool) -> 
         }
         State::Starts if !may_get_room && task.status.state < TaskState::Running => {
             let status = (query.reported)(task).map_or_else(|| task.status.clone(), |newer| newer.status);
-            let limit = if status.state == TaskState::Starting { HEALTHY_WITHIN } else { STARTS_WITHIN };
+            let limit = match status.state {
+                _ if status.reason == TaskReason::WaitsForGpu => PLACED_WITHIN,
+                TaskState::Starting => HEALTHY_WITHIN,
+                _ => STARTS_WITHIN,
+            };
             let error = if status.err.is_empty() { String::new() } else { format!(": {}", status.err) };
             problem(
                 task.meta.updated_at.max(task.start_after),

@@ -87,7 +87,8 @@ fn a_named_resource_has_the_device_of_its_kind_and_name() {
         ["one.example/card", "two.example/card"].map(|kind| file(kind, 0, &device(kind, "x", "1")));
     let specs = Specs::read(&[gpu, one, two]);
     let found = |specs: &Specs, kind: &str, name: &str| {
-        specs.device_of(&NamedResource { kind: kind.into(), name: name.into() })
+        let found = specs.device_of(&NamedResource { kind: kind.into(), name: name.into() }, false);
+        found.map_err(|why| format!("{why:?}"))
     };
     for (kind, name) in
         [("gpu", "GPU-1f-22"), ("GPU", "GPU-1f-22"), ("NVIDIA-GPU", "GPU-1f"), ("nvidia.com/gpu", "GPU-1f")]
@@ -100,4 +101,9 @@ fn a_named_resource_has_the_device_of_its_kind_and_name() {
     assert_eq!(found(&specs, "two.example/card", "x"), Ok(Some("two.example/card=x".into())));
     let invalid = Specs::read(&[file("/etc/cdi/a.yaml", 0, "kind: x")]);
     assert!(found(&invalid, "gpu", "GPU-1f").unwrap_err().contains("/etc/cdi/a.yaml"));
+    for specs in [&specs, &invalid, &Specs::default()] {
+        let needed =
+            specs.device_of(&NamedResource { kind: "NVIDIA-GPU".into(), name: "GPU-2".into() }, true);
+        assert!(matches!(needed, Err(NoDevice::NotYet(_))), "{needed:?}");
+    }
 }
