@@ -31,6 +31,8 @@ const UDP_LIFETIME: Duration = Duration::from_secs(60);
 const BURST: usize = 32;
 /// Shortest and longest pause between two looks at the data that TCP has not acknowledged. The kernel has no event for that.
 const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
+/// Number of looks without a pause while more lines wait. A collector nearby acknowledges sooner than a timer expires.
+const QUICK_LOOKS: usize = 200;
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {
     /// True if all that was written has reached the collector's machine.
@@ -104,7 +106,7 @@ impl Connection {
             stream.write_all(&batch.bytes).await?;
             stream.flush().await?;
             if batch.ack.is_empty() {
-                return arrived(stream).await;
+                return arrived(stream, batch.is_full()).await;
             }
             let answer = timeout(ACK_TIMEOUT, acknowledged(stream, batch.ack.as_bytes())).await;
             return answer.map_err(|_| io::Error::other("the collector sends no acknowledgements"))?;
@@ -199,7 +201,13 @@ async fn in_time<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Resu
 }
 
 /// Waits until the collector's machine has all that was written. A write also succeeds if a firewall has forgotten the connection.
-async fn arrived(stream: &mut Box<dyn Duplex>) -> io::Result<()> {
+async fn arrived(stream: &mut Box<dyn Duplex>, has_backlog: bool) -> io::Result<()> {
+    for _ in 0..QUICK_LOOKS {
+        if !has_backlog || stream.has_arrived()? {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
     let mut pause = LOOK.0;
     while !stream.has_arrived()? {
         if let Ok(error) = timeout(pause, closed(stream)).await {
