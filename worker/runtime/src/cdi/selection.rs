@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use swarm_types::container::cdi::{split_kind, split_name};
-use swarm_types::task::generic::{NamedResource, is_gpu};
+use swarm_types::task::generic::NamedResource;
 
 use super::NoDevice;
 use super::spec::{self, Device, Edits, Spec};
@@ -94,7 +94,7 @@ impl Specs {
     ) -> Result<Option<String>, NoDevice> {
         // Guides for Docker Swarm use the kind `NVIDIA-GPU`, and the first part of a UUID.
         let lower = kind.to_ascii_lowercase();
-        let wanted = if is_gpu(kind) && !kind.contains('/') { "gpu" } else { &lower };
+        let wanted = if lower.ends_with("-gpu") { "gpu" } else { &lower };
         let is_of_kind = |spec: &&Spec| {
             spec.kind == *kind
                 || split_kind(&spec.kind).is_some_and(|(_, class)| class.eq_ignore_ascii_case(wanted))
