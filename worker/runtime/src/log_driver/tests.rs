@@ -196,7 +196,7 @@ async fn a_collector_that_does_not_read_is_reported() {
     let mut container = Container::start(&settings, 100 << 20);
     let unread = accept(&listener).await;
     write(&mut container.log, std::iter::repeat_n("x".repeat(16_000), 1500));
-    unread.readable().await.unwrap();
+    unread.peek(&mut [0]).await.unwrap();
     tokio::time::pause();
     container.until(|report| report.error.contains("does not accept data")).await;
 }
@@ -298,7 +298,8 @@ async fn lines_that_tcp_has_not_delivered_are_sent_again() {
     let mut container = Container::start(&settings, 1 << 20);
     write(&mut container.log, 0..300);
     let unread = accept(&listener).await;
-    unread.readable().await.unwrap();
+    unread.peek(&mut [0]).await.unwrap();
+    assert_eq!(container.report.borrow().sent, 0);
     drop(unread);
     assert_eq!(numbers(accept(&listener).await, 300).await, Vec::from_iter(0..300));
     assert_eq!(container.end().await, (300, 0));
