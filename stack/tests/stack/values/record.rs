@@ -90,7 +90,7 @@ fn run(program: &Path, words: &str, dir: &Path) -> Reading {
     let printed: serde_json::Value = serde_yaml::from_slice(&output.stdout).unwrap();
     Some(match &printed["services"]["a"]["environment"]["V"] {
         serde_json::Value::Null => "unset".to_owned(),
-        value => value.as_str().unwrap_or_else(|| panic!("{words}: {value:?} is no text")).to_owned(),
+        value => value.as_str().unwrap_or_else(|| panic!("{words}: {value:?} is not a string")).to_owned(),
     })
 }
 
