@@ -259,12 +259,25 @@ pub struct Attempt {
     pub failures: u32,
     /// Number of tasks in a row that nodes have rejected for a missing directory.
     pub rejections: u32,
+    /// End of the first of the short-lived tasks in a row, which may have left the history; zero if there is none.
+    pub failing_since: Timestamp,
 }
 
 /// Value of [`Task::service`] for a container that a user started on the node, and that belongs to no service.
 pub const STANDALONE: &str = "standalone";
 
 impl Task {
+    /// Returns the beginning of the failures in a row that the end of this task continues.
+    pub fn failing_since(&self) -> Timestamp {
+        const RECOVERED_AFTER_MS: u64 = 60_000;
+        let TaskStatus { running_since, applied_at, .. } = self.status;
+        let has_recovered = !running_since.is_zero() && applied_at.0 >= running_since.0 + RECOVERED_AFTER_MS;
+        if has_recovered || self.attempt.failing_since.is_zero() {
+            applied_at
+        } else {
+            self.attempt.failing_since
+        }
+    }
     /// Returns the name of the container: `service.slot.id`, or `service.node.id` in a global service.
     pub fn full_name(&self) -> String {
         if self.is_standalone() {

@@ -2251,6 +2251,9 @@ pub struct Task {
     /// Number of preceding tasks in a row that nodes have rejected for a missing directory.
     #[prost(uint32, tag = "1201")]
     pub attempt_rejections: u32,
+    /// End of the first of the short-lived tasks in a row before this one.
+    #[prost(uint64, tag = "1203")]
+    pub attempt_failing_since_ms: u64,
     /// `release_number` of the template from which the task was created. 0 if it is unknown.
     #[prost(uint64, tag = "1202")]
     pub release_number: u64,

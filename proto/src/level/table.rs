@@ -263,6 +263,11 @@ pub static TABLE: &[Row] = &[
     harmless(7, "Network.is_removed"),
     harmless(7, "Service.earlier_writers"),
     harmless(7, "TaskStatus.Reason.WAITS_FOR_GPU"),
+    harmless(7, "Task.attempt_failing_since_ms"),
+    // Without them, a revocation that finds no login names those that it may have missed.
+    harmless(7, "BrowserLogin.aliases"),
+    setting(7, "SsoProvider.no_groups_scope"),
+    setting(7, "SsoProvider.trust_email"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

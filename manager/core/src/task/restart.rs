@@ -196,7 +196,10 @@ fn answer(
             // The attempts of one release do not count against another.
             let next = release::template(plan, service, key_of(task), Purpose::Replace(task));
             let is_corrected = next.version != task.spec_version && is_dirty(plan, task, service);
-            let attempt = if is_corrected { Attempt::default() } else { attempt };
+            let has_failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
+            let failing_since = if has_failed { task.failing_since() } else { Default::default() };
+            let attempt =
+                if is_corrected { Attempt::default() } else { Attempt { failing_since, ..attempt } };
             let (at, attempt) = backoff::extend(plan, task, at, attempt);
             let start = if at <= ctx.now { Start::Now } else { Start::After(at) };
             replace(plan, ctx, service, task, start, Attempt { rejections, ..attempt }, Reason::TaskEnded);

@@ -317,7 +317,13 @@ pub(super) fn full_task() -> Task {
     task.spec_version = 2;
     task.release_number = 1;
     task.desired_state = TaskState::Remove;
-    task.attempt = Attempt { count: 3, window_start: Timestamp(9), failures: 2, rejections: 1 };
+    task.attempt = Attempt {
+        count: 3,
+        window_start: Timestamp(9),
+        failures: 2,
+        rejections: 1,
+        failing_since: Timestamp(8),
+    };
     task.assigned_at = Timestamp(8);
     task.start_after = Timestamp(11);
     task.origin.cause = swarm_types::task::origin::Cause::NodeDrained;

@@ -148,7 +148,7 @@ fn of_failures(view: &View, slot: &Slot, task: &Task, now: Timestamp) -> Option<
         (true, 1) => format!("{name} failed and is restarted: {}", last.status.err),
         (true, _) => format!("{name} keeps failing: {}", last.status.err),
     };
-    Some(Problem { cause, since: first.status.applied_at, failed_task: last.id })
+    Some(Problem { cause, since: first.failing_since(), failed_task: last.id })
 }
 
 /// Returns why a task does not run, if it should by now.

@@ -105,6 +105,22 @@ fn a_crash_loop_is_a_problem_until_a_task_outlives_the_earlier_ones() {
 }
 
 #[test]
+fn a_crash_loop_begins_with_its_first_failure_even_after_that_has_left_the_history() {
+    let mut world = start(web());
+    pass(&mut world, 600);
+    let first = world.now;
+    for _ in 0..12 {
+        until_running(&mut world);
+        end(&mut world, TaskState::Failed);
+    }
+    let view = world.view();
+    assert!(view.tasks().all(|task| task.status.applied_at != first));
+    let query = Query { view: &view, now: world.now, reported: &|_| None, problems: &[] };
+    let (verdict, _) = query.diagnose(view.service_by_name("web").unwrap());
+    assert_eq!(verdict.problem.unwrap().since, first);
+}
+
+#[test]
 fn exit_code_0_is_a_failure_only_directly_after_the_start_of_a_server() {
     let mut world = start(web());
     for _ in 0..4 {
