@@ -36,6 +36,8 @@ pub(crate) fn host_of_image(image: &str) -> String {
 
 /// Returns the login for an image's registry, if there is one. After an error, prints a warning and returns `None`.
 pub(crate) fn login_for(image: &str) -> Option<RegistryAuth> {
+    // Without a home directory, as in a container, there are no logins to miss.
+    folder().ok()?;
     let found = DockerConfig::open().and_then(|config| config.login(&host_of_image(image)));
     found.unwrap_or_else(|failure| {
         output::warnings(&[failure.to_string()]);
