@@ -35,7 +35,10 @@ mod yaml;
 
 pub use correction::{Corrections, Kept, Readings, Settings};
 pub use decode::LARGEST_FILE;
-pub use load::{Choice, Isolated, Loaded, Source, Unresolved, Written, load, load_written, variables_in};
+pub use load::{
+    Choice, Isolated, Loaded, NamedPath, PathUse, Source, Unresolved, Upload, Written, load, load_written,
+    variables_in,
+};
 pub use message::{Message, Position};
 pub use print::{json, yaml};
 pub use specs::{

@@ -1,5 +1,6 @@
 //! Loader: reads and merges the files of a stack, and returns a project.
 
+mod environment;
 mod extends;
 mod file;
 mod include;
@@ -7,6 +8,7 @@ mod interpolation;
 mod isolated;
 mod scope;
 mod unset;
+mod upload;
 mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +19,17 @@ use crate::decode::{LARGEST_FILE, decode};
 use crate::env_file::{self, Surroundings};
 use crate::interpolate::{Origin, expand_as_released};
 use crate::message::{Message, Position, Report};
-use crate::model::{Project, Service};
+use crate::model::Project;
 use crate::node::Node;
 use crate::resolve;
 use crate::value::path::{folder_of, join};
 use crate::value::{Context, Value};
+use crate::variable::Variable;
 use file::File;
 pub use isolated::Isolated;
 use scope::Scope;
 use unset::Unset;
+pub use upload::{NamedPath, PathUse, Upload};
 pub use written::{Written, load_written};
 
 /// Access to files and to the environment.
@@ -38,6 +42,10 @@ pub trait Source {
     fn folder(&self) -> String;
     /// True if the path exists and is no directory.
     fn is_file(&self, path: &str) -> bool;
+    /// Returns the source if it is an upload, whose relative paths do not exist on the nodes.
+    fn as_upload(&self) -> Option<&Upload> {
+        None
+    }
 }
 
 /// Selection of the stack to load.
@@ -95,6 +103,8 @@ pub struct Loaded {
     pub left_out: BTreeSet<String>,
     /// Variables of the project. Those of the environment take precedence, except for COMPOSE_PROJECT_NAME.
     pub variables: BTreeMap<String, String>,
+    /// Variables that the files refer to, even if there are errors.
+    pub used_variables: BTreeMap<String, Variable>,
     /// Values that 0.5.0 reads differently. The warnings about those that are kept are not in `warnings`.
     pub corrections: Corrections,
     /// Names of the files, indexed by [`Position::file`].
@@ -139,7 +149,7 @@ fn load_once(choice: &Choice, source: &dyn Source) -> Loaded {
     let project = loader.project(choice);
     loader.warn_of_unset();
     let name = loader.variable(0, PROJECT_NAME).unwrap_or_default();
-    let Loader { report, names, contents, left_out, scopes, corrections, .. } = loader;
+    let Loader { report, names, contents, left_out, scopes, corrections, used_variables, .. } = loader;
     Loaded {
         project: project.filter(|_| report.errors.is_empty()),
         errors: report.error_messages(&names),
@@ -147,6 +157,7 @@ fn load_once(choice: &Choice, source: &dyn Source) -> Loaded {
         name,
         left_out,
         variables: scopes.into_iter().next().map(Scope::into_variables).unwrap_or_default(),
+        used_variables,
         corrections: Corrections { names: names.clone(), ..corrections },
         names,
         contents,
@@ -185,6 +196,8 @@ struct Loader<'a> {
     /// See [`Loaded::left_out`].
     left_out: BTreeSet<String>,
     unset: Unset,
+    /// See [`Loaded::used_variables`].
+    used_variables: BTreeMap<String, Variable>,
     corrections: Corrections,
     /// True if texts with variables are not converted to long forms.
     keeps_texts: bool,
@@ -207,6 +220,7 @@ impl<'a> Loader<'a> {
             unresolved: choice.unresolved,
             left_out: BTreeSet::new(),
             unset: Unset::default(),
+            used_variables: BTreeMap::new(),
             corrections: Corrections { kept: choice.kept.clone(), ..Corrections::default() },
             keeps_texts: false,
         }
@@ -236,7 +250,10 @@ impl<'a> Loader<'a> {
         let named = choice.services.iter().filter_map(|name| project.services.get(name));
         profiles.extend(named.flat_map(|service| service.profiles.clone()));
         self.left_out = resolve::profiles(&mut project, &profiles, self.is_local, &mut self.report);
-        self.read_variables(&mut project);
+        self.read_variables(&mut project, &tree);
+        if let Some(source) = self.source.as_upload() {
+            upload::replace_mounts(&mut project, source, &mut self.report);
+        }
         let mut context = Context::new(&mut self.report);
         if self.unresolved.contradictions {
             return Some(project);
@@ -302,54 +319,5 @@ impl<'a> Loader<'a> {
             self.names.len() - 1
         });
         Position { file: u16::try_from(file).unwrap_or(u16::MAX), ..Position::default() }
-    }
-
-    /// Stores the variables that contain the content of secrets and configs.
-    fn read_contents(&mut self, project: &Project) {
-        let secrets = project.secrets.values().map(|secret| (secret.at, &secret.environment));
-        let configs = project.configs.values().map(|config| (config.at, &config.environment));
-        let named = secrets.chain(configs).filter_map(|(at, name)| Some((at, name.as_ref()?)));
-        let found =
-            named.filter_map(|(at, name)| Some((name.clone(), self.variable(self.scope_of(at), name)?)));
-        self.contents = found.collect();
-    }
-
-    /// Adds the variables in the files of `env_file` to `environment`, and looks up those without a value.
-    fn read_environment(&mut self, name: &str, service: &mut Service) {
-        let mut own = std::mem::take(&mut service.environment.0);
-        for (variable, value) in own.iter_mut().filter(|(_, value)| value.is_none()) {
-            *value = self.variable(self.scope_of(service.at), variable);
-            if value.is_none() && !self.is_local {
-                self.note_valueless(variable.clone(), service.at);
-            }
-        }
-        let mut found = BTreeMap::new();
-        for file in std::mem::take(&mut service.env_file.0) {
-            let variables = self.env_file(name, &file, &own, &found);
-            found.extend(variables);
-        }
-        found.extend(own);
-        service.environment.0 = found;
-    }
-
-    /// Reads the files in `env_file` and `label_file`, and looks up variables without a value.
-    fn read_variables(&mut self, project: &mut Project) {
-        for (name, service) in &mut project.services {
-            if !self.unresolved.env_files {
-                self.read_environment(name, service);
-            }
-            if self.is_local {
-                let scope = self.scope_of(service.at);
-                for (variable, value) in service.build.iter_mut().flat_map(|build| &mut build.args.0) {
-                    *value = value.take().or_else(|| self.variable(scope, variable));
-                }
-            }
-            for file in std::mem::take(&mut service.label_file.0) {
-                let labels = self.label_file(name, service.at, &file.0);
-                for (label, value) in labels {
-                    service.labels.0.entry(label).or_insert(value);
-                }
-            }
-        }
     }
 }

@@ -167,10 +167,13 @@ impl Loader<'_> {
         let mut context = Context::new(&mut report);
         context.path = path.iter().map(|key| (*key).to_owned()).collect();
         context.is_local = self.is_local;
+        let used = std::mem::take(&mut self.used_variables);
         let lookup = |name: &str| self.variable(scope, name);
         let mut variables = Variables::new(&lookup, &self.corrections.kept);
+        variables.used = used;
         variables.put(node, &mut context);
-        let Variables { unset, corrections, .. } = variables;
+        let Variables { unset, corrections, used, .. } = variables;
+        self.used_variables = used;
         self.report = report;
         self.corrections.found.extend(corrections.into_iter().map(|one| (one.at, one)));
         for (name, (at, subject)) in unset {

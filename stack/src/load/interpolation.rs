@@ -9,6 +9,7 @@ use crate::interpolate::{
 use crate::message::Position;
 use crate::node::{Kind, Node};
 use crate::value::Context;
+use crate::variable::{self, Variable};
 
 /// Maximum number of bytes that variables may add to a file.
 const MOST_ADDED: usize = 64 << 20;
@@ -21,17 +22,26 @@ pub(super) struct Variables<'a> {
     /// Variables that are not set, with the position of the first text and the subject of a message about it.
     pub(super) unset: BTreeMap<String, (Position, String)>,
     pub(super) corrections: Vec<Correction>,
+    pub(super) used: BTreeMap<String, Variable>,
 }
 
 impl<'a> Variables<'a> {
     pub(super) fn new(lookup: Lookup<'a>, kept: &'a Kept) -> Self {
-        Variables { lookup, kept, added: 0, unset: BTreeMap::new(), corrections: Vec::new() }
+        Variables {
+            lookup,
+            kept,
+            added: 0,
+            unset: BTreeMap::new(),
+            corrections: Vec::new(),
+            used: BTreeMap::new(),
+        }
     }
 
     pub(super) fn put(&mut self, node: &mut Node, context: &mut Context<'_>) {
         let at = node.at;
         match &mut node.kind {
             Kind::Scalar { text, plain } if text.contains('$') && self.added < MOST_ADDED => {
+                variable::add(text, &mut self.used);
                 match self.expand(text, at, context) {
                     Ok(None) => {}
                     Ok(Some(Expanded { text: value, unset })) => {

@@ -107,6 +107,10 @@ impl Loader<'_> {
         earlier: &Environment,
     ) -> BTreeMap<String, String> {
         let at = named.at;
+        if named.path.is_empty() && self.report.errors.iter().any(|(known, _)| known.line == at.line) {
+            // The path has been refused.
+            return BTreeMap::new();
+        }
         // Relative if paths stay as they are written.
         let folder = self.files.iter().find(|file| file.at.file == at.file).map(|file| file.folder.as_str());
         let path = &join(folder.unwrap_or_default(), named.path, self.source.variable("HOME").as_deref());
@@ -145,7 +149,11 @@ impl Loader<'_> {
 
     /// Returns the text of a file. A missing file is an error only if `needed` has the position that refers to it.
     pub(super) fn text(&mut self, path: &str, needed: Option<Position>) -> Option<String> {
-        match self.source.read(path, LARGEST_FILE + 1) {
+        let read = match self.source.as_upload().filter(|_| needed.is_none()) {
+            Some(upload) => upload.read_optional(path, LARGEST_FILE + 1),
+            None => self.source.read(path, LARGEST_FILE + 1),
+        };
+        match read {
             Ok(bytes) => {
                 let file = self.name(path);
                 decode(&bytes, file, &mut self.report)

@@ -19,6 +19,7 @@ pub(super) struct Unset {
 impl Loader<'_> {
     /// Notes a variable in a text. It is an error if the caller wants that; `subject` is the beginning of the message.
     pub(super) fn note_unset(&mut self, name: String, at: Position, subject: &str) {
+        self.used_variables.entry(name.clone()).or_default();
         if self.source.folder() == NO_FOLDER {
             let text = format!(
                 "the variable {name} is not available here: write its value, or `$$` for a literal `$`"

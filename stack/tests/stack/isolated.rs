@@ -26,6 +26,7 @@ fn every_reference_to_the_machine_is_an_error_at_its_line() {
         ("secrets: {a: {environment: PATH}}", "the variable PATH that provides its content is not set"),
     ] {
         let errors = errors(&format!("services:\n  web:\n    image: web:1\n{line}\n"));
+        assert!(!errors.contains("read /-"), "{errors}");
         // `label_file` has only the position of its service.
         let at = if line.contains("label_file") { "-:3:" } else { "-:4:" };
         assert!(errors.starts_with(at) && errors.contains(part), "{line}: {errors}");

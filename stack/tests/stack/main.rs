@@ -11,6 +11,7 @@ mod random;
 mod reading;
 mod several;
 mod specs;
+mod upload;
 mod values;
 
 use std::collections::BTreeMap;

@@ -199,8 +199,8 @@ fn values_stay_as_they_are_written() {
     "#]]
     .assert_eq(&machine.yaml());
     expect![[r#"
-        compose.yaml:3:5: environment: E has no value here or in the environment: left unset in the containers, even if the image sets a value; write `E: ""` for an empty value
         compose.yaml:6:10: service a: environment.A: `1.10` is kept as written; Docker reads it as a different number: put it in quotes (2 times)
+        compose.yaml:10:7: environment: E has no value here or in the environment: left unset in the containers, even if the image sets a value; write `E: ""` for an empty value
     "#]].assert_eq(&machine.warnings());
 }
 
@@ -262,7 +262,7 @@ fn variables() {
     "#]]
     .assert_eq(&machine.yaml());
     expect![[r#"
-        compose.yaml:3:5: environment: C has no value here or in the environment: left unset in the containers, even if the image sets a value; write `C: ""` for an empty value
+        compose.yaml:4:39: environment: C has no value here or in the environment: left unset in the containers, even if the image sets a value; write `C: ""` for an empty value
     "#]].assert_eq(&machine.warnings());
 }
 

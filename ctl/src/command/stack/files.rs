@@ -2,9 +2,12 @@
 
 use serde_json::json;
 use swarm_stack::model::Project;
-use swarm_stack::{Choice, Corrections, Isolated, Kept, LARGEST_FILE, Loaded, Message, Source, StackSpec};
+use swarm_stack::{
+    Choice, Corrections, Isolated, Kept, LARGEST_FILE, Loaded, Message, Source, StackSpec, Upload,
+};
 
 use super::source::{Machine, OptionalFiles};
+use super::upload;
 use crate::error::{Failure, Outcome};
 use crate::output::{self, message};
 
@@ -22,6 +25,9 @@ pub(super) struct FileFlags {
     /// Read only the one stack file: fail if it refers to another file, a relative path or a variable of this machine
     #[arg(long)]
     isolated: bool,
+    /// The file is a request of the web interface
+    #[arg(long, hide = true, conflicts_with = "isolated")]
+    upload: bool,
 }
 
 /// A stack that is valid, as its files have it and as the cluster gets it.
@@ -47,12 +53,14 @@ impl FileFlags {
     fn source(&self) -> Outcome<(Box<dyn Source>, Vec<String>)> {
         let machine = Machine::default();
         match self.compose_file.as_slice() {
-            files if !self.isolated => Ok((Box::new(machine), files.to_vec())),
+            files if !self.isolated && !self.upload => Ok((Box::new(machine), files.to_vec())),
             [file] => {
                 let text = machine
                     .read(file, LARGEST_FILE + 1)
                     .map_err(|e| Failure::io(format!("read {file}"), &e))?;
-                Ok((Box::new(Isolated(text)), vec!["-".into()]))
+                let source: Box<dyn Source> =
+                    if self.upload { Box::new(upload::parse(&text)?) } else { Box::new(Isolated(text)) };
+                Ok((source, vec!["-".into()]))
             }
             _ => Err(Failure::Usage(
                 "--isolated reads one file: merge them with `swarmctl stack config` first".into(),
@@ -110,6 +118,9 @@ impl FileFlags {
                 (loaded, specs) = released;
             }
         }
+        if let Some(source) = source.as_upload() {
+            upload::send_needs(source, &loaded);
+        }
         if !quiet {
             let (minor, others): (Vec<&Message>, Vec<_>) =
                 loaded.warnings.iter().chain(&specs.warnings).partition(|warning| warning.is_minor);
@@ -138,9 +149,10 @@ pub(super) fn warn_of_kept(corrections: &Corrections) {
 
 /// Prints an error or a warning. The editor of the web interface gets its position apart.
 fn print(problem: &Message, is_error: bool) {
-    let Message { at, text, .. } = problem;
+    let Message { at, file, text, .. } = problem;
+    let [file, text] = [file, text].map(|text| output::harmless(&Upload::shown(text)).to_string());
     let value =
-        json!({ "line": at.line, "column": at.column, "text": output::harmless(text), "isError": is_error });
+        json!({ "file": file, "line": at.line, "column": at.column, "text": text, "isError": is_error });
     if !message::send("problem", &value) {
         output::note(&format!("{}{problem}", if is_error { "" } else { "Warning: " }));
     }

@@ -21,6 +21,7 @@ mod removal;
 mod rm;
 mod rollback;
 pub(in crate::command) mod source;
+mod upload;
 
 use clap::Subcommand;
 

@@ -2,6 +2,8 @@
 //!
 //! The deploys are dry runs: the managers admit them in the same way, and no image is pulled.
 
+mod editor;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,11 +77,7 @@ fn files_in(dir: &str) -> Vec<File> {
 fn compare(programs: &Programs, files: &[File]) {
     ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
     let mut h = programs.hosts(1, programs.old().join("swarmctl"));
-    let dir = h.scratch().display().to_string();
-    for (user, flags) in [("admin", ""), ("limited", "--role operator --stack app")] {
-        h.ok("m1", &format!("admin-cert {user} {flags} -o {dir}/{user}.pem"));
-        h.ok("m1", &format!("context import {user} {dir}/{user}.pem"));
-    }
+    add_users(&h);
     let (old, new) = (programs.old().join("swarmctl"), programs.new.join("swarmctl"));
     let mut accepted = Vec::new();
     for file in files {
@@ -109,6 +107,14 @@ fn compare(programs: &Programs, files: &[File]) {
     let refusals = Vec::from_iter(accepted.into_iter().filter_map(refusal));
     assert!(refusals.is_empty(), "{} has accepted these:\n{}", programs.version(), refusals.join("\n"));
     h.end();
+}
+
+fn add_users(h: &Hosts) {
+    let dir = h.scratch().display();
+    for (user, flags) in [("admin", ""), ("limited", "--role operator --stack app")] {
+        h.ok("m1", &format!("admin-cert {user} {flags} -o {dir}/{user}.pem"));
+        h.ok("m1", &format!("context import {user} {dir}/{user}.pem"));
+    }
 }
 
 /// Returns the errors if the deploy is refused.
