@@ -119,7 +119,11 @@ impl ContainerSpec {
             ..self.clone()
         };
         if self.is_web_interface() {
-            return crate::web::LEVEL;
+            return if crate::web::own_host(self).is_some() {
+                crate::web::PORT_LEVEL
+            } else {
+                crate::web::LEVEL
+            };
         }
         if self.log.needs_level() {
             return log::LEVEL;

@@ -8,16 +8,27 @@ pub mod sso;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::container::ContainerSpec;
 use crate::id::NodeId;
 use crate::rights::Rights;
 use crate::time::Timestamp;
 
 /// [Level](crate::container::CONTAINER_LEVEL) of the nodes that run the service.
 pub const LEVEL: u32 = 6;
+/// Level of the nodes that serve the interface at a port of its own.
+pub const PORT_LEVEL: u32 = 7;
 /// Name of the service.
 pub const SERVICE: &str = "swarmd-ui";
 /// Image of the service. It is never pulled: each node mounts its own `swarmctl` into an empty file system.
 pub const IMAGE: &str = "swarmd.internal/ui:builtin";
+/// Name of the secret with the certificate and key of the service.
+pub const SECRET: &str = "swarmd-ui-key";
+/// Port in the container.
+pub const PORT: u16 = 8443;
+/// Arguments of the program. At a port of its own, [`URL_FLAG`] follows.
+pub const ARGUMENTS: [&str; 2] = ["ui", "serve"];
+/// Beginning of the argument with the host at which browsers open the interface.
+pub const URL_FLAG: &str = "--url=https://";
 /// Path of `swarmctl` in the container.
 pub const PROGRAM: &str = "/swarmctl";
 /// Directory of the daemon's sockets in the container.
@@ -43,7 +54,7 @@ const NAME_PREFIX: &str = "login-";
 /// Who may use the web interface.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WebAccess {
-    /// Invitations and logins by ID. Expired ones are dropped with the next change.
+    /// Invitations and logins by ID. Those without any effect left are dropped with the next change.
     pub logins: BTreeMap<String, Login>,
     /// ID and host names of the service for which the logins count. Browsers would send their cookies to the next owner of a name.
     pub site: String,
@@ -66,7 +77,7 @@ pub struct Login {
     pub digest: String,
     /// Time of the invitation or the login.
     pub created: Timestamp,
-    /// End of its validity.
+    /// End of its link or cookie. A logout moves it forward.
     pub expires: Timestamp,
     /// IP address of the browser when it logged in.
     pub address: String,
@@ -83,7 +94,30 @@ pub enum LoginKind {
     Sso {
         /// ID of the user at the provider.
         subject: String,
+        /// [Other names](sso::Identity::aliases) of the user. Empty in logins of 0.5.0.
+        aliases: Vec<String>,
     },
+}
+
+impl Login {
+    /// Returns the time until which the certificates of the login count. They outlast its cookie, so that running commands finish.
+    pub fn certified_until(&self) -> Timestamp {
+        match self.kind {
+            LoginKind::Invitation => self.expires,
+            LoginKind::Invited | LoginKind::Sso { .. } => self.expires.plus(CERTIFICATE_LIFETIME),
+        }
+    }
+
+    /// Returns all names by which its user can be revoked.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let aliases = match &self.kind {
+            LoginKind::Invitation | LoginKind::Invited => &[][..],
+            LoginKind::Sso { aliases, .. } => aliases,
+        };
+        // 0.5.0 stored no aliases, but an account name is often the address.
+        let account = self.user.strip_prefix(sso::UNVERIFIED).filter(|account| account.contains('@'));
+        [self.user.as_str()].into_iter().chain(account).chain(aliases.iter().map(String::as_str))
+    }
 }
 
 impl LoginKind {
@@ -100,7 +134,7 @@ impl LoginKind {
     pub fn subject(&self) -> Option<&str> {
         match self {
             LoginKind::Invitation | LoginKind::Invited => None,
-            LoginKind::Sso { subject } => Some(subject),
+            LoginKind::Sso { subject, .. } => Some(subject),
         }
     }
 }
@@ -114,7 +148,23 @@ pub struct Proof {
     pub digest: String,
 }
 
-/// Returns the name in the certificates of the login with this ID. They count only while that login does.
+/// Returns the host, with any port, at which browsers open an interface that has a port of its own.
+pub fn own_host(container: &ContainerSpec) -> Option<&str> {
+    container.args.iter().find_map(|argument| argument.strip_prefix(URL_FLAG))
+}
+
+/// Returns the name or address in `NAME[:PORT]`.
+pub fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name)
+}
+
+/// True if an invited user may have this name, such as `anna.meier` or `anna@example.com`.
+pub fn is_invited_name(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.+@".contains(&b);
+    (1..=100).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// Returns the name in the certificates of the login with this ID. They count only while that login is stored.
 pub fn certificate_name(id: &str) -> NodeId {
     NodeId::new(format!("{NAME_PREFIX}{id}"))
 }

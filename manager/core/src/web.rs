@@ -8,6 +8,7 @@
 //! In other crates: `types/src/web.rs`, `manager/server/src/web.rs`.
 
 pub mod login;
+mod site;
 pub mod sso;
 #[cfg(test)]
 mod tests;
@@ -16,18 +17,21 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::web::SERVICE;
+use swarm_types::web::{SERVICE, own_host};
 
 use crate::store::View;
 
 /// Returns the service of the web interface; none while that is disabled.
 pub fn service(view: &View) -> Option<&Arc<Service>> {
-    view.service_by_name(SERVICE).filter(|service| service.spec.task.container.is_web_interface())
+    let has_logins = |service: &Service| site::stored(view).is_some_and(|site| site.service == service.id);
+    view.service_by_name(SERVICE)
+        .filter(|service| service.spec.task.container.is_web_interface() || has_logins(service))
 }
 
-/// Returns the name at which the web interface is served.
-pub fn domain(view: &View) -> Option<&str> {
-    service(view)?.spec.domains.first().map(|domain| domain.name.as_str())
+/// Returns the name at which browsers open the web interface, with its port unless that is 443.
+pub fn host(view: &View) -> Option<&str> {
+    let spec = &service(view)?.spec;
+    own_host(&spec.task.container).or_else(|| spec.domains.first().map(|domain| domain.name.as_str()))
 }
 
 /// Returns a name that a service would share with another one, with that service, if either is the web interface. A script

@@ -51,7 +51,6 @@ use crate::node::logs::{self, LogStream};
 use crate::shared::Shared;
 use crate::volume::moving::MoveStream;
 
-pub(crate) use cluster::admin_name;
 use served_domains::list_served;
 pub(crate) use service::running;
 

@@ -1,11 +1,13 @@
 //! Verifies an ID token, and reads the claims that rules use.
 
-use chrono::DateTime;
+use chrono::{DateTime, TimeDelta};
 use openidconnect::core::{
     CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm,
     CoreJwsSigningAlgorithm as Algorithm,
 };
-use openidconnect::{AdditionalClaims, EndUserEmail, IdToken, Nonce, SubjectIdentifier, UserInfoClaims};
+use openidconnect::{
+    AdditionalClaims, EndUserEmail, EndUserUsername, IdToken, Nonce, SubjectIdentifier, UserInfoClaims,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use swarm_sys::error::chain;
@@ -31,6 +33,20 @@ pub(crate) struct Others {
 impl AdditionalClaims for Others {}
 
 impl Others {
+    /// True if Entra ID says that the owner of the address's domain has verified it. The claim has been seen in these forms.
+    fn is_domain_verified(&self) -> bool {
+        match self.claims.get("xms_edov") {
+            Some(Value::Bool(value)) => *value,
+            Some(Value::String(text)) => text == "1" || text.eq_ignore_ascii_case("true"),
+            _ => false,
+        }
+    }
+
+    /// True if the provider has left out this claim, as Entra ID does for more than 200 groups.
+    fn is_left_out(&self, name: &str) -> bool {
+        self.claims.get("_claim_names").is_some_and(|names| names.get(name).is_some())
+    }
+
     /// Returns the texts in the claim with this name, or else at this path.
     fn list(&self, name: &str) -> Option<Vec<String>> {
         let mut path = name.split('.');
@@ -47,44 +63,73 @@ impl Others {
 /// The claims of one source.
 pub(crate) struct Profile {
     pub(crate) subject: SubjectIdentifier,
-    /// Only if the same source calls it verified.
+    /// Only if the same source calls it verified, or the provider is trusted.
     pub(crate) email: Option<String>,
+    pub(crate) unverified_email: Option<String>,
+    hosted_domain: Option<String>,
     username: Option<String>,
     pub(crate) groups: Option<Vec<String>>,
+    pub(crate) has_too_many_groups: bool,
+}
+
+/// The claims that ID tokens and the UserInfo endpoint have in common.
+struct Claims<'a> {
+    subject: &'a SubjectIdentifier,
+    email: Option<&'a EndUserEmail>,
+    email_verified: Option<bool>,
+    username: Option<&'a EndUserUsername>,
+    others: &'a Others,
 }
 
 impl Profile {
+    fn of(claims: &Claims<'_>, settings: &Provider) -> Profile {
+        let others = claims.others;
+        let is_verified = claims.email_verified.unwrap_or_else(|| others.is_domain_verified());
+        let counts = is_verified || settings.trust_email == Some(true);
+        let email = claims.email.map(|email| email.to_string());
+        Profile {
+            subject: claims.subject.clone(),
+            email: email.clone().filter(|_| counts),
+            unverified_email: email.filter(|_| !counts),
+            hosted_domain: others.list("hd").and_then(|all| all.into_iter().next()),
+            username: claims.username.map(|name| name.to_string()),
+            groups: others.list(settings.groups_claim()),
+            has_too_many_groups: others.is_left_out(settings.groups_claim()),
+        }
+    }
+
     pub(crate) fn of_user_info(
         info: &UserInfoClaims<Others, CoreGenderClaim>,
         settings: &Provider,
     ) -> Profile {
-        Profile {
-            subject: info.subject().clone(),
-            email: verified(info.email(), info.email_verified()),
-            username: info.preferred_username().map(|name| name.to_string()),
-            groups: info.additional_claims().list(settings.groups_claim()),
-        }
+        let claims = Claims {
+            subject: info.subject(),
+            email: info.email(),
+            email_verified: info.email_verified(),
+            username: info.preferred_username(),
+            others: info.additional_claims(),
+        };
+        Profile::of(&claims, settings)
     }
 
     /// Adds what only `other` has.
     pub(crate) fn or(self, other: Profile) -> Profile {
         Profile {
-            subject: self.subject,
             email: self.email.or(other.email),
+            unverified_email: self.unverified_email.or(other.unverified_email),
             username: self.username.or(other.username),
             groups: self.groups.or(other.groups),
+            ..self
         }
     }
 }
 
 impl From<Profile> for Identity {
-    fn from(Profile { subject, email, username, groups }: Profile) -> Identity {
-        Identity { subject: subject.into(), email, username, groups: groups.unwrap_or_default() }
+    fn from(profile: Profile) -> Identity {
+        let Profile { subject, email, unverified_email, hosted_domain, username, groups, .. } = profile;
+        let groups = groups.unwrap_or_default();
+        Identity { subject: subject.into(), email, unverified_email, hosted_domain, username, groups }
     }
-}
-
-fn verified(email: Option<&EndUserEmail>, is_verified: Option<bool>) -> Option<String> {
-    email.filter(|_| is_verified == Some(true)).map(|email| email.to_string())
 }
 
 /// Checks the signature, issuer, audience, nonce and times of a token.
@@ -100,7 +145,8 @@ pub(crate) fn verify(
     let now = now.ok_or_else(|| refused("the manager's clock is wrong".into()))?;
     let verifier = verifier
         .set_allowed_algs(ALGORITHMS)
-        .set_time_fn(move || now)
+        // A token may live for a shorter time than the clocks may differ.
+        .set_time_fn(move || now - TimeDelta::seconds(LARGEST_AGE))
         .set_issue_time_verifier_fn(move |issued| match (now - issued).num_seconds().abs() <= LARGEST_AGE {
             true => Ok(()),
             false => Err(format!("it was issued at {issued}, and the manager's time is {now}")),
@@ -117,10 +163,12 @@ pub(crate) fn verify(
     if !(1..=LONGEST_SUBJECT).contains(&claims.subject().len()) {
         return Err(refused("its subject is empty or too long".into()));
     }
-    Ok(Profile {
-        subject: claims.subject().clone(),
-        email: verified(claims.email(), claims.email_verified()),
-        username: claims.preferred_username().map(|name| name.to_string()),
-        groups: claims.additional_claims().list(settings.groups_claim()),
-    })
+    let claims = Claims {
+        subject: claims.subject(),
+        email: claims.email(),
+        email_verified: claims.email_verified(),
+        username: claims.preferred_username(),
+        others: claims.additional_claims(),
+    };
+    Ok(Profile::of(&claims, settings))
 }

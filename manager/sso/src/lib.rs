@@ -12,9 +12,9 @@ use std::borrow::Cow;
 
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreProviderMetadata};
 use openidconnect::{
-    AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, DiscoveryError, EndpointMaybeSet,
-    EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge, PkceCodeVerifier,
-    RedirectUrl, RequestTokenError, Scope, TokenResponse,
+    AccessToken, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, DiscoveryError,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, TokenResponse,
 };
 use sha2::{Digest, Sha256};
 use swarm_sys::error::chain;
@@ -42,6 +42,9 @@ pub enum SsoError {
     /// The provider cannot be used. The text may describe its network, and is only for admins.
     #[error("{0}")]
     Provider(String),
+    /// The provider has another issuer. The text is for admins.
+    #[error("use the issuer that the provider reports: {0}")]
+    Issuer(String),
     /// The answer is not accepted. The text is for the user.
     #[error("{0}")]
     Refused(String),
@@ -61,6 +64,8 @@ pub struct Callback<'a> {
     pub code: &'a str,
     /// Parameter `error`.
     pub error: &'a str,
+    /// Parameter `error_description`.
+    pub error_description: &'a str,
 }
 
 /// A provider with its endpoints and keys.
@@ -80,13 +85,30 @@ impl Discovered {
         Discovered::through(transport, settings).await
     }
 
+    /// Does the same as [`Discovered::fetch`], and corrects a last slash of the issuer, which the URL of its configuration does not show.
+    ///
+    /// # Errors
+    /// As for `fetch`.
+    pub async fn fetch_either(settings: &Provider) -> Result<Discovered, SsoError> {
+        let first = match Discovered::fetch(settings).await {
+            Err(error @ SsoError::Issuer(_)) => error,
+            result => return result,
+        };
+        let given = &settings.issuer;
+        let issuer = given.strip_suffix('/').map_or_else(|| format!("{given}/"), Into::into);
+        let second = Discovered::fetch(&Provider { issuer, ..settings.clone() }).await;
+        second.map_err(|error| if matches!(error, SsoError::Issuer(_)) { first } else { error })
+    }
+
     async fn through(transport: Transport, settings: &Provider) -> Result<Discovered, SsoError> {
         let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|e| failed("parse the issuer", &e))?;
         let metadata = CoreProviderMetadata::discover_async(issuer, &transport).await;
         let metadata = metadata.map_err(|e| match e {
-            DiscoveryError::Validation(e) => {
-                SsoError::Provider(format!("use the issuer that the provider reports: {e}"))
-            }
+            DiscoveryError::Validation(e) => SsoError::Issuer(e),
+            DiscoveryError::Parse(e) => failed(
+                "read the configuration and the keys of the identity provider, which needs a signing key for RS256 or ES256",
+                &e,
+            ),
             e => failed("fetch the configuration of the identity provider", &e),
         })?;
         Ok(Discovered { settings: settings.clone(), metadata, transport })
@@ -115,7 +137,8 @@ impl Discovered {
         // Some providers refuse a scope that they do not have.
         let offered = self.metadata.scopes_supported().into_iter().flatten().map(|scope| scope.as_str());
         let mut scopes = vec!["email", "profile"];
-        scopes.extend(offered.filter(|scope| *scope == "groups" && self.needs_groups()));
+        let wants_groups = self.needs_groups() && self.settings.no_groups_scope != Some(true);
+        scopes.extend(offered.filter(|scope| *scope == "groups" && wants_groups));
         let more = self.settings.scopes.iter().map(String::as_str);
         let more = Vec::from_iter(more.filter(|scope| *scope != "openid" && !scopes.contains(scope)));
         let (state, nonce) = (CsrfToken::new(derive("state", secret)), Nonce::new(derive("nonce", secret)));
@@ -138,17 +161,14 @@ impl Discovered {
         callback: &Callback<'_>,
         now: Timestamp,
     ) -> Result<Identity, SsoError> {
-        let Callback { secret, state, code, error } = *callback;
+        let Callback { secret, state, code, error, error_description } = *callback;
         if secret.len() < SHORTEST_SECRET || state != derive("state", secret) {
             return Err(SsoError::Refused(
                 "this login took too long, or began in another tab or browser: try again".into(),
             ));
         }
         if !error.is_empty() {
-            return Err(SsoError::Refused(format!(
-                "the identity provider has answered `{}`",
-                error.escape_debug()
-            )));
+            return Err(refusal(error, error_description));
         }
         let client = self.client();
         let exchange = client.exchange_code(AuthorizationCode::new(code.to_owned()));
@@ -164,26 +184,56 @@ impl Discovered {
             .id_token()
             .ok_or_else(|| SsoError::Provider("the provider has sent no ID token".into()))?;
         let nonce = Nonce::new(derive("nonce", secret));
-        let mut profile =
+        let profile =
             claims::verify(&token.to_string(), client.id_token_verifier(), &self.settings, &nonce, now)?;
-        let is_complete = profile.email.is_some() && (profile.groups.is_some() || !self.needs_groups());
-        // A failure is not ignored: without the groups, a later rule with more rights could match.
-        if !is_complete
-            && let Ok(request) =
-                client.user_info(tokens.access_token().clone(), Some(profile.subject.clone()))
+        self.complete(profile, tokens.access_token()).await.map(Into::into)
+    }
+
+    /// Adds the claims that only the UserInfo endpoint has.
+    async fn complete(&self, mut profile: Profile, token: &AccessToken) -> Result<Profile, SsoError> {
+        let lacks_groups = |profile: &Profile| profile.groups.is_none() && self.needs_groups();
+        let client = self.client();
+        if (profile.email.is_none() || lacks_groups(&profile))
+            && let Ok(request) = client.user_info(token.clone(), Some(profile.subject.clone()))
         {
-            let info = request
-                .request_async(&self.transport)
-                .await
-                .map_err(|e| failed("fetch the user's claims", &e))?;
-            profile = profile.or(Profile::of_user_info(&info, &self.settings));
+            // Without a claim, a later rule with more rights could match, or a block could miss its user.
+            let has_address_rule =
+                self.settings.rules.iter().any(|rule| matches!(rule.condition, Condition::Email(_)));
+            let is_needed = lacks_groups(&profile) || has_address_rule || profile.unverified_email.is_none();
+            match request.request_async(&self.transport).await {
+                Ok(info) => profile = profile.or(Profile::of_user_info(&info, &self.settings)),
+                Err(e) if is_needed => return Err(failed("fetch the user's claims", &e)),
+                Err(_) => {}
+            }
         }
-        Ok(profile.into())
+        if lacks_groups(&profile) && profile.has_too_many_groups {
+            return Err(SsoError::Refused(
+                "the provider has left out your groups, because they are too many. An admin can limit its claim to the groups \
+                 that are assigned to the application"
+                    .into(),
+            ));
+        }
+        Ok(profile)
     }
 
     fn needs_groups(&self) -> bool {
         self.settings.rules.iter().any(|rule| matches!(rule.condition, Condition::Group(_)))
     }
+}
+
+/// Describes an error in the provider's redirect.
+fn refusal(error: &str, description: &str) -> SsoError {
+    let plain =
+        |text: &str| String::from_iter(text.chars().take(500).map(|c| if c.is_control() { ' ' } else { c }));
+    let mut text = format!("the identity provider has answered `{}`", plain(error));
+    if !description.is_empty() {
+        text += &format!(": {}", plain(description).trim_end_matches('.'));
+    }
+    if error == "invalid_scope" {
+        text +=
+            ". An admin can assign the scope to this client, or run `swarmctl ui sso set --no-groups-scope`";
+    }
+    SsoError::Refused(text)
 }
 
 fn redirect(uri: &str) -> Result<Cow<'static, RedirectUrl>, SsoError> {

@@ -91,7 +91,7 @@ async fn provider(signer: Signer, changes: &Value, user_info: Value) -> Discover
 
 /// Returns the name and the groups of the user, or the refusal.
 async fn finish(provider: &Discovered, secret: &str, state: &str) -> String {
-    let callback = Callback { secret, state, code: "c", error: "" };
+    let callback = Callback { secret, state, code: "c", error: "", error_description: "" };
     match provider.finish(REDIRECT, &callback, Timestamp(NOW * 1000)).await {
         Ok(identity) => format!("accepted {} {:?}", identity.name(), identity.groups),
         Err(e) => e.to_string(),
@@ -114,7 +114,8 @@ async fn a_token_must_be_valid_in_every_respect() {
         (Signer::Stranger, json!({}), "Signature verification failed"),
         (Signer::ClientSecret, json!({}), "algorithm `HS256` is not one of"),
         (Signer::Unsigned, json!({}), "Signature verification failed"),
-        (Signer::Provider, json!({ "exp": NOW }), "ID token expired"),
+        (Signer::Provider, json!({ "iat": NOW - 150, "exp": NOW - 30 }), accepted),
+        (Signer::Provider, json!({ "exp": NOW - 300 }), "ID token expired"),
         (Signer::Provider, json!({ "iat": NOW - 400 }), "it was issued at"),
         (Signer::Provider, json!({ "iat": NOW + 400, "exp": NOW + 999 }), "it was issued at"),
         (Signer::Provider, json!({ "sub": "" }), "subject is empty"),
@@ -138,6 +139,13 @@ async fn missing_claims_come_from_the_same_user_or_the_login_fails() {
         (json!({ "realm": null }), Value::Null, "fetch the user's claims"),
         (json!({ "email": null }), json!({ "sub": "17", "email": "root@example.com" }), "accepted sso:17"),
         (unverified, json!({ "sub": "17", "email_verified": true }), "accepted sso:al%20ice"),
+        (json!({ "email_verified": null }), Value::Null, r#"accepted sso:17 ["ops"]"#),
+        (json!({ "email": null }), Value::Null, "fetch the user's claims"),
+        (
+            json!({ "realm": null, "_claim_names": { "realm.roles": "a" } }),
+            json!({ "sub": "17" }),
+            "too many",
+        ),
     ] {
         let provider = provider(Signer::Provider, &changes, user_info).await;
         let outcome = finish(&provider, SECRET, &derive("state", SECRET)).await;
@@ -164,4 +172,40 @@ async fn only_the_browser_that_began_a_login_finishes_it() {
             "{secret} {state}"
         );
     }
+}
+
+#[tokio::test]
+async fn an_address_counts_if_it_is_verified_or_the_provider_is_trusted() {
+    for (changes, trust_email, is_counted) in [
+        (json!({ "email_verified": null }), None, false),
+        (json!({ "email_verified": null, "xms_edov": true }), None, true),
+        (json!({ "email_verified": null, "xms_edov": "1" }), None, true),
+        (json!({ "email_verified": null, "xms_edov": "0" }), None, false),
+        (json!({ "email_verified": false, "xms_edov": true }), None, false),
+        (json!({ "email_verified": false }), Some(true), true),
+    ] {
+        let mut provider = provider(Signer::Provider, &changes, json!({ "sub": "17" })).await;
+        provider.settings.trust_email = trust_email;
+        let state = &derive("state", SECRET);
+        let callback = Callback { secret: SECRET, state, code: "c", error: "", error_description: "" };
+        let identity = provider.finish(REDIRECT, &callback, Timestamp(NOW * 1000)).await.unwrap();
+        assert_eq!(identity.email.is_some(), is_counted, "{changes}");
+        assert_eq!(identity.email.or(identity.unverified_email).unwrap(), "alice@example.com");
+    }
+}
+
+#[tokio::test]
+async fn a_listed_scope_can_be_left_out_after_the_provider_has_refused_it() {
+    let mut provider = provider(Signer::Provider, &json!({}), Value::Null).await;
+    provider.metadata = provider.metadata.set_scopes_supported(Some(vec![Scope::new("groups".into())]));
+    assert!(provider.begin(REDIRECT, SECRET).unwrap().contains("+groups&"));
+    let (state, error_description) = (&derive("state", SECRET), "Invalid scopes:\ngroups.");
+    let callback = Callback { secret: SECRET, state, code: "", error: "invalid_scope", error_description };
+    let refusal = provider.finish(REDIRECT, &callback, Timestamp(0)).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains("`: Invalid scopes: groups. An") && refusal.contains("--no-groups-scope"),
+        "{refusal}"
+    );
+    provider.settings.no_groups_scope = Some(true);
+    assert!(!provider.begin(REDIRECT, SECRET).unwrap().contains("groups"));
 }

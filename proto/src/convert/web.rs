@@ -34,10 +34,10 @@ impl TryFrom<v1::WebAccess> for WebAccess {
 
 impl From<&Login> for v1::BrowserLogin {
     fn from(l: &Login) -> Self {
-        let kind = match l.kind {
-            LoginKind::Invitation => Kind::Invitation,
-            LoginKind::Invited => Kind::Invited,
-            LoginKind::Sso { .. } => Kind::Sso,
+        let (kind, aliases) = match &l.kind {
+            LoginKind::Invitation => (Kind::Invitation, Vec::new()),
+            LoginKind::Invited => (Kind::Invited, Vec::new()),
+            LoginKind::Sso { aliases, .. } => (Kind::Sso, aliases.clone()),
         };
         Self {
             user: l.user.clone(),
@@ -48,6 +48,7 @@ impl From<&Login> for v1::BrowserLogin {
             expires_ms: l.expires.0,
             address: l.address.clone(),
             subject: l.kind.subject().unwrap_or_default().to_owned(),
+            aliases,
         }
     }
 }
@@ -58,7 +59,7 @@ impl TryFrom<v1::BrowserLogin> for Login {
         let kind = match Kind::try_from(l.kind).map_err(|e| Malformed::new("logins.kind", e))? {
             Kind::Invitation => LoginKind::Invitation,
             Kind::Invited => LoginKind::Invited,
-            Kind::Sso => LoginKind::Sso { subject: l.subject },
+            Kind::Sso => LoginKind::Sso { subject: l.subject, aliases: l.aliases },
         };
         Ok(Self {
             rights: l.rights.parse().map_err(|e| Malformed::new("logins.rights", e))?,
@@ -74,18 +75,58 @@ impl TryFrom<v1::BrowserLogin> for Login {
 
 impl From<&Provider> for v1::SsoProvider {
     fn from(p: &Provider) -> Self {
-        let Provider { issuer, client_id, client_secret, roots_pem, scopes, groups_claim, rules } = p.clone();
+        let Provider {
+            issuer,
+            client_id,
+            client_secret,
+            roots_pem,
+            scopes,
+            groups_claim,
+            rules,
+            trust_email,
+            no_groups_scope,
+        } = p.clone();
         let rules = rules.iter().map(ToString::to_string).collect();
-        Self { issuer, client_id, client_secret, roots_pem, scopes, groups_claim, rules }
+        Self {
+            issuer,
+            client_id,
+            client_secret,
+            roots_pem,
+            scopes,
+            groups_claim,
+            rules,
+            trust_email,
+            no_groups_scope,
+        }
     }
 }
 
 impl TryFrom<v1::SsoProvider> for Provider {
     type Error = Malformed;
     fn try_from(p: v1::SsoProvider) -> Result<Self, Malformed> {
-        let v1::SsoProvider { issuer, client_id, client_secret, roots_pem, scopes, groups_claim, rules } = p;
+        let v1::SsoProvider {
+            issuer,
+            client_id,
+            client_secret,
+            roots_pem,
+            scopes,
+            groups_claim,
+            rules,
+            trust_email,
+            no_groups_scope,
+        } = p;
         let rules = rules.iter().map(|rule| rule.parse().map_err(|e| Malformed::new("provider.rules", e)));
         let rules = rules.collect::<Result<_, _>>()?;
-        Ok(Self { issuer, client_id, client_secret, roots_pem, scopes, groups_claim, rules })
+        Ok(Self {
+            issuer,
+            client_id,
+            client_secret,
+            roots_pem,
+            scopes,
+            groups_claim,
+            rules,
+            trust_email,
+            no_groups_scope,
+        })
     }
 }

@@ -3267,6 +3267,12 @@ pub struct SsoProvider {
     /// Rules such as `group=ops,role=operator,stack=shop`, at most 200. The first one that matches a user applies.
     #[prost(string, repeated, tag = "7")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Each email address counts as verified.
+    #[prost(bool, optional, tag = "8")]
+    pub trust_email: ::core::option::Option<bool>,
+    /// The scope `groups` is not requested, even if the provider lists it.
+    #[prost(bool, optional, tag = "9")]
+    pub no_groups_scope: ::core::option::Option<bool>,
 }
 /// An invitation to the web interface, or the login of one browser.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3292,6 +3298,9 @@ pub struct BrowserLogin {
     /// For SSO: the ID of the user at the provider.
     #[prost(string, tag = "8")]
     pub subject: ::prost::alloc::string::String,
+    /// For SSO: other names by which the user can be revoked, such as an unverified address.
+    #[prost(string, repeated, tag = "9")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `BrowserLogin`.
 pub mod browser_login {
@@ -28106,7 +28115,7 @@ pub struct StoredAuditRecord {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InviteRequest {
-    /// At most 25 characters: a-z, 0-9 and `-`.
+    /// At most 100 characters: a-z, 0-9 and `-_.+@`.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
     /// Required, such as `operator,stack=shop`.
@@ -28121,7 +28130,7 @@ pub struct InviteResponse {
     /// Secret. The link is `<https://DOMAIN/#invite=TOKEN`.>
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
-    /// Domain of the web interface.
+    /// Domain of the web interface, with its port unless that is 443.
     #[prost(string, tag = "2")]
     pub domain: ::prost::alloc::string::String,
     /// Time at which the invitation expires.
@@ -28144,7 +28153,7 @@ pub struct ListLoginsResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeLoginsRequest {
-    /// The ID of a login, or the name of a user.
+    /// The ID of a login, or the name or email address of a user.
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
 }
@@ -28216,6 +28225,8 @@ pub struct FinishSsoRequest {
     /// IP address of the browser.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub error_description: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetWebServerRequest {}
@@ -28255,7 +28266,7 @@ pub struct AuthenticateRequest {
 pub struct AuthenticateResponse {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
-    /// Valid for 8 hours, and only as long as the login is.
+    /// Valid for 8 hours, unless the login is revoked.
     #[prost(string, tag = "2")]
     pub cert_pem: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -29144,7 +29155,7 @@ pub mod web_login_client {
                 .insert(GrpcMethod::new("swarm.v1.WebLogin", "Authenticate"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the login of a token.
+        /// Ends the login of a token. Its running commands continue.
         pub async fn log_out(
             &mut self,
             request: impl tonic::IntoRequest<super::LogOutRequest>,
@@ -29212,7 +29223,7 @@ pub mod web_login_server {
             tonic::Response<super::AuthenticateResponse>,
             tonic::Status,
         >;
-        /// Ends the login of a token.
+        /// Ends the login of a token. Its running commands continue.
         async fn log_out(
             &self,
             request: tonic::Request<super::LogOutRequest>,

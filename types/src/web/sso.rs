@@ -1,11 +1,14 @@
 //! Single sign-on with OpenID Connect: the provider, and the rules that give its users their rights.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use crate::rights::{Rights, RightsError};
 
+/// [Level](crate::container::CONTAINER_LEVEL) of the managers that know [`Provider::trust_email`] and [`Provider::no_groups_scope`].
+pub const OPTIONS_LEVEL: u32 = 7;
 /// Lifetime of a login. Changes at the provider take effect with the next one.
 pub const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// Path to which the provider sends a browser back.
@@ -13,7 +16,9 @@ pub const CALLBACK: &str = "/login/callback";
 /// Default name of the claim with a user's groups.
 pub const GROUPS_CLAIM: &str = "groups";
 /// Beginning of the names of users without a verified address.
-const UNVERIFIED: &str = "sso:";
+pub const UNVERIFIED: &str = "sso:";
+/// Issuer of Google, where anyone who has once received mail at an address can keep a private account with it.
+const GOOGLE: &str = "https://accounts.google.com";
 /// Most characters of a user's name.
 const LONGEST_NAME: usize = 255;
 const ROLE: &str = ",role=";
@@ -35,6 +40,10 @@ pub struct Provider {
     pub groups_claim: String,
     /// The first one that matches gives a user their rights.
     pub rules: Vec<Rule>,
+    /// True if each address counts as verified. None: false, and in a request, the former value.
+    pub trust_email: Option<bool>,
+    /// True if the scope `groups` is not requested although the provider lists it. None: as for `trust_email`.
+    pub no_groups_scope: Option<bool>,
 }
 
 impl fmt::Debug for Provider {
@@ -51,6 +60,17 @@ impl Provider {
     pub fn groups_claim(&self) -> &str {
         if self.groups_claim.is_empty() { GROUPS_CLAIM } else { &self.groups_claim }
     }
+
+    /// Returns the first rule that applies to a user.
+    pub fn rule_for(&self, identity: &Identity) -> Option<&Rule> {
+        let is_private = self.is_private_account(identity);
+        self.rules.iter().find(|rule| rule.matches(identity) && !(is_private && rule.is_for_domain()))
+    }
+
+    /// True if the owner of the address's domain does not manage the account.
+    pub fn is_private_account(&self, identity: &Identity) -> bool {
+        self.issuer == GOOGLE && identity.hosted_domain.is_none()
+    }
 }
 
 /// What the provider says about a user.
@@ -60,6 +80,10 @@ pub struct Identity {
     pub subject: String,
     /// Email address, if the provider has verified it.
     pub email: Option<String>,
+    /// Email address, if it has not. It gives no access, but a block applies to it.
+    pub unverified_email: Option<String>,
+    /// Domain of the user's Google Workspace: the claim `hd`.
+    pub hosted_domain: Option<String>,
     /// Name of the account.
     pub username: Option<String>,
     /// Groups.
@@ -67,20 +91,45 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Returns the user's name in the audit log, in printable ASCII. No certificate or invited user can have it.
+    /// Returns the user's name in the audit log, in printable ASCII. No certificate can have it.
     pub fn name(&self) -> String {
-        let name = match &self.email {
-            Some(email) if email.contains('@') && !email.to_ascii_lowercase().starts_with(UNVERIFIED) => {
-                email.clone()
-            }
-            _ => format!("{UNVERIFIED}{}", self.username.as_ref().unwrap_or(&self.subject)),
-        };
-        let escape = |b: u8| match b.is_ascii_graphic() && b != b'%' {
-            true => char::from(b.to_ascii_lowercase()).to_string(),
-            false => format!("%{b:02x}"),
-        };
-        name.bytes().take(LONGEST_NAME).map(escape).collect()
+        self.email.as_deref().and_then(address_name).unwrap_or_else(|| self.account_name())
     }
+
+    /// Returns the other names by which an admin may know the user. Anyone can claim them, so they only serve to lock out.
+    pub fn aliases(&self) -> Vec<String> {
+        let addresses = [&self.unverified_email, &self.username].into_iter().flatten();
+        let mut names = BTreeSet::from_iter(addresses.filter_map(|text| address_name(text)));
+        names.insert(self.account_name());
+        names.remove(&self.name());
+        names.into_iter().collect()
+    }
+
+    fn account_name(&self) -> String {
+        stored_name(&format!("{UNVERIFIED}{}", self.username.as_ref().unwrap_or(&self.subject)))
+    }
+}
+
+fn address_name(text: &str) -> Option<String> {
+    (text.contains('@') && !text.to_ascii_lowercase().starts_with(UNVERIFIED)).then(|| stored_name(text))
+}
+
+fn stored_name(text: &str) -> String {
+    let kept = text.bytes().take(LONGEST_NAME);
+    kept.map(|byte| if byte == b'%' { "%25".to_owned() } else { escaped(byte) }).collect()
+}
+
+fn escaped(byte: u8) -> String {
+    if byte.is_ascii_graphic() {
+        char::from(byte.to_ascii_lowercase()).into()
+    } else {
+        format!("%{byte:02x}")
+    }
+}
+
+/// Returns the name that an admin means: they may type it as the provider or as the audit log has it.
+pub fn typed_name(text: &str) -> String {
+    text.bytes().map(escaped).collect()
 }
 
 /// True if a text has the form of an [`Identity::name`].
@@ -107,8 +156,11 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// True if the rule applies to a user.
-    pub fn matches(&self, identity: &Identity) -> bool {
+    fn is_for_domain(&self) -> bool {
+        matches!(&self.condition, Condition::Email(pattern) if pattern.starts_with("*@"))
+    }
+
+    fn matches(&self, identity: &Identity) -> bool {
         match (&self.condition, &identity.email) {
             (Condition::Group(group), _) => identity.groups.contains(group),
             (Condition::Email(_), None) => false,
@@ -232,9 +284,12 @@ mod tests {
         }
 
         #[test]
-        fn a_name_is_printable_and_never_that_of_an_invited_user(email: Option<String>, username: Option<String>) {
-            let name = Identity { subject: "root".into(), email, username, groups: Vec::new() }.name();
-            prop_assert!(is_name(&name) && name.bytes().all(|b| b.is_ascii_graphic()), "{name}");
+        fn a_name_is_printable_and_never_that_of_a_certificate(email: Option<String>, username: Option<String>) {
+            let identity = Identity { subject: "root".into(), email, username, ..Identity::default() };
+            for name in identity.aliases().into_iter().chain([identity.name()]) {
+                prop_assert!(is_name(&name) && name.bytes().all(|b| b.is_ascii_graphic()), "{name}");
+                prop_assert_eq!(typed_name(&name), name);
+            }
         }
     }
 }

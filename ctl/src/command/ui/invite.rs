@@ -20,7 +20,7 @@ use crate::output;
                         \x20 swarmctl ui invite alice --role operator --stack shop"
 )]
 pub(crate) struct Args {
-    /// Name of the user in the audit log: a-z, 0-9 and -
+    /// Name of the user in the audit log, such as anna or anna@example.com
     name: String,
     /// A viewer reads lists, states and logs; an operator also deploys and opens shells; an admin also manages nodes
     #[arg(long, value_parser = ["viewer", "operator", "admin"], ignore_case = true)]

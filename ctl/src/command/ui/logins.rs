@@ -17,7 +17,7 @@ pub(crate) struct ListArgs {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RevokeArgs {
-    /// A user, for all of their logins and invitations, or the ID of one. A user of single sign-on is also blocked
+    /// The name or email address of a user, for all of their logins and invitations, or the ID of one. A user of single sign-on is also blocked
     #[arg(required = true, value_name = "USER|ID")]
     references: Vec<String>,
 }

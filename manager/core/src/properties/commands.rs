@@ -262,7 +262,7 @@ fn act(world: &mut Testbed, leases: &mut Leases, action: &Action) {
         Action::Invite(number) => {
             let proof = Proof { id: format!("{number:016x}"), digest: "link".into() };
             command(world, |draft, _| {
-                login::invite(draft, &proof, "ann".into(), &Rights::viewer(), INVITATION_LIFETIME)
+                login::invite(draft, &proof, "ann", &Rights::viewer(), INVITATION_LIFETIME)
             });
         }
         Action::OpenWrongly => {

@@ -2,10 +2,10 @@
 //!
 //! Reads:   the cluster, the service of the web interface.
 //! Writes:  the logins of the cluster.
-//! Never:   accepts an invitation twice, or any token after the web interface was disabled or renamed.
+//! Never:   accepts an invitation twice, or any token after the web interface was disabled or renamed; leaves a revoked user a certificate.
 //! Start:   [`invite`], [`accept`], [`authenticate`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
@@ -13,8 +13,11 @@ use swarm_types::id::NodeId;
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
-use swarm_types::web::{INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, login_id, sso};
+use swarm_types::web::{
+    INVITED_LIFETIME, Login, LoginKind, Proof, WebAccess, is_invited_name, login_id, sso,
+};
 
+use super::site::{self, Site};
 use crate::context::Context;
 use crate::control::{Denied, cluster};
 use crate::control_loop::{ControlLoop, Wake};
@@ -27,16 +30,8 @@ pub(super) const MOST: usize = 1000;
 /// Most logins of one user. A further one replaces the oldest.
 pub(super) const MOST_OF_USER: usize = 10;
 
-/// Returns the present [`WebAccess::site`]; empty while the web interface is disabled.
-fn site(view: &View) -> String {
-    let Some(service) = super::service(view) else { return String::new() };
-    let names: BTreeSet<&str> = service.spec.domains.iter().map(|domain| domain.name.as_str()).collect();
-    format!("{} {}", service.id, Vec::from_iter(names).join(" "))
-}
-
 fn current(view: &View) -> Option<&BTreeMap<String, Login>> {
-    let web = &view.cluster()?.web;
-    (!web.site.is_empty() && web.site == site(view)).then_some(&web.logins)
+    Some(&view.cluster()?.web.logins).filter(|_| site::keeps_logins(view))
 }
 
 /// Returns the logins and invitations that count, with their IDs.
@@ -48,9 +43,11 @@ fn valid<'a>(view: &'a View, id: &str, now: Timestamp) -> Option<&'a Login> {
     current(view)?.get(id).filter(|login| login.expires > now)
 }
 
-/// Returns the login to which a certificate with this name belongs, as long as that counts.
+/// Returns the login to which a certificate with this name belongs, as long as that counts. After a logout it still does, because a
+/// restore must not stop halfway.
 pub fn of_certificate<'a>(view: &'a View, name: &NodeId, now: Timestamp) -> Option<&'a Login> {
-    valid(view, login_id(name)?, now).filter(|login| login.kind != LoginKind::Invitation)
+    let login = current(view)?.get(login_id(name)?)?;
+    (login.kind != LoginKind::Invitation && login.certified_until() > now).then_some(login)
 }
 
 /// Returns the login of a cookie.
@@ -72,22 +69,25 @@ pub fn invitation<'a>(view: &'a View, proof: &Proof, now: Timestamp) -> Option<&
 pub fn invite(
     draft: &mut Draft,
     proof: &Proof,
-    user: NodeId,
+    user: &str,
     rights: &Rights,
     ttl: Duration,
 ) -> Result<(Timestamp, Vec<String>), Denied> {
-    if super::domain(draft).is_none() {
-        let why = "the web interface is not enabled: run `swarmctl ui enable --domain NAME` first";
+    if !is_invited_name(user) {
+        return Err(Denied::Unsupported("a user's name has at most 100 characters: a-z, 0-9 and `-_.+@`"));
+    }
+    if super::host(draft).is_none() {
+        let why = "the web interface is not enabled: run `swarmctl ui enable` with --domain or --port first";
         return Err(Denied::Precondition(why.into()));
     }
-    if user.as_str() == "root" {
+    if user == "root" {
         return Err(Denied::Unsupported("the audit log uses the name root for the managers' own account"));
     }
     if ttl > INVITED_LIFETIME {
         return Err(Denied::Unsupported("an invitation can be valid for at most 30 days"));
     }
     let now = draft.now();
-    let others = all(draft, now).filter(|(_, login)| login.user == user.as_str() && login.rights != *rights);
+    let others = all(draft, now).filter(|(_, login)| login.user == user && login.rights != *rights);
     let mut warnings = Vec::from_iter(others.map(|(id, login)| {
         format!(
             "{user} also keeps the permissions `{}`: end them with `swarmctl ui revoke {id}`",
@@ -136,49 +136,85 @@ pub fn accept(draft: &mut Draft, proof: &Proof, digest: &str, address: &str) -> 
 /// # Errors
 /// Fails if there is no cluster.
 pub fn log_out(draft: &mut Draft, proof: &Proof) -> Result<(), Denied> {
+    let now = draft.now();
     change(draft, |web| {
-        web.logins.retain(|id, login| (id, &login.digest) != (&proof.id, &proof.digest));
+        let own = web.logins.get_mut(&proof.id).filter(|login| login.digest == proof.digest);
+        own.into_iter().for_each(|login| end(login, now));
         Ok(())
     })
 }
 
-/// Ends the login with this ID, or all logins and invitations of the user with this name. A user of single sign-on is blocked,
-/// because they could log in again. Returns the IDs, and warnings.
+/// Ends the cookie of a login, whatever the clocks of other managers say. Its running commands continue.
+pub(super) fn end(login: &mut Login, now: Timestamp) {
+    login.digest.clear();
+    login.expires = login.expires.min(now);
+}
+
+/// Ends the login with this ID, or all logins and invitations of the user with this name or address, with their commands. A user of
+/// single sign-on is blocked, because they could log in again. Returns the IDs, and warnings.
 ///
 /// # Errors
 /// Fails if that changes nothing, or too many users are blocked.
 pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<String>), Denied> {
-    let name = reference.to_ascii_lowercase();
+    let name = sso::typed_name(reference);
+    let is_blocked = sso::is_name(&name) && super::sso::provider(draft).is_some();
+    let is_meant = |id: &String, login: &mut Login| *id == name || login.names().any(|own| own == name);
+    let others = unmatched(draft, &name);
     let ids = change(draft, |web| {
-        let ended: Vec<_> =
-            web.logins.extract_if(.., |id, login| *id == name || login.user == name).collect();
-        if sso::is_name(&name) && web.provider.is_some() {
-            let subject = web.blocked.entry(name.clone()).or_default();
-            ended
-                .iter()
-                .filter_map(|(_, login)| login.kind.subject())
-                .for_each(|own| own.clone_into(subject));
+        let ended: BTreeMap<String, Login> = web.logins.extract_if(.., is_meant).collect();
+        if is_blocked {
+            block(web, &name, ended.values().find_map(|login| login.kind.subject()))?;
         } else if ended.is_empty() {
-            return Err(Denied::not_found("login or user", reference));
+            let not_found = Denied::not_found("login or user", reference);
+            return Err(others.as_ref().map_or(not_found, |others| Denied::Precondition(others.clone())));
         }
-        if web.blocked.len() > MOST {
-            let why =
-                format!("{MOST} users are already blocked: remove some at the provider, and unblock them");
-            return Err(Denied::Precondition(why));
-        }
-        Ok(Vec::from_iter(ended.into_iter().map(|(id, _)| id)))
+        Ok(Vec::from_iter(ended.into_keys()))
     })?;
+    let mut warnings = Vec::new();
+    if is_blocked {
+        let known = if ids.is_empty() { "had no login, and " } else { "" };
+        warnings.push(format!("{name} {known}is blocked until `swarmctl ui sso unblock {name}`"));
+    }
+    warnings.extend(others.filter(|_| ids.is_empty() || !is_blocked));
     let mut certificates =
         draft.cluster().into_iter().flat_map(|cluster| cluster.admin_certificates.values());
-    let warning = if sso::is_name(&name) {
-        let known = if ids.is_empty() { "had no login, and " } else { "" };
-        Some(format!("{name} {known}is blocked until `swarmctl ui sso unblock {name}`"))
-    } else {
-        certificates.any(|one| one.name.as_str() == name && one.validity.expires > draft.now()).then(|| {
-            format!("{name} still has a certificate for swarmctl: revoke it with `swarmctl admin-cert --revoke {name}`")
-        })
+    if certificates.any(|one| one.name.as_str() == name && one.validity.expires > draft.now()) {
+        warnings.push(format!(
+            "{name} still has a certificate for swarmctl: revoke it with `swarmctl admin-cert --revoke {name}`"
+        ));
+    }
+    Ok((ids, warnings))
+}
+
+fn block(web: &mut WebAccess, name: &str, subject: Option<&str>) -> Result<(), Denied> {
+    let stored = web.blocked.entry(name.to_owned()).or_default();
+    if let Some(subject) = subject {
+        subject.clone_into(stored);
+    }
+    if web.blocked.len() > MOST {
+        let why = format!("{MOST} users are already blocked: remove some at the provider, and unblock them");
+        return Err(Denied::Precondition(why));
+    }
+    Ok(())
+}
+
+/// Returns advice if the admin may mean users of single sign-on whom `name` does not match: those without a known address, or those
+/// whose name begins with it.
+fn unmatched(view: &View, name: &str) -> Option<String> {
+    let may_be_meant = |login: &&Login| match name.contains('@') {
+        true => !login.names().any(|own| own.contains('@')),
+        false => {
+            login.names().any(|own| own.trim_start_matches(sso::UNVERIFIED).split('@').next() == Some(name))
+        }
     };
-    Ok((ids, warning.into_iter().collect()))
+    let of_provider =
+        all(view, view.newest_time()).map(|(_, login)| login).filter(|login| login.kind.subject().is_some());
+    let users = std::collections::BTreeSet::from_iter(
+        of_provider.filter(may_be_meant).map(|login| login.user.as_str()),
+    );
+    let users = Vec::from_iter(users).join(", ");
+    (!users.is_empty())
+        .then(|| format!("these users of single sign-on stay logged in, and {name} may be one of them: {users}. Revoke them by that name"))
 }
 
 /// Control loop that deletes the logins when the web interface is renamed, so that they do not count again if its name returns.
@@ -212,8 +248,12 @@ pub(super) fn change<T>(
 ) -> Result<T, Denied> {
     let mut cluster = cluster::get(draft)?;
     let is_current = current(draft).is_some();
-    cluster.web.logins.retain(|_, login| is_current && login.expires > draft.now());
-    cluster.web.site = site(draft);
+    cluster.web.logins.retain(|_, login| is_current && login.certified_until() > draft.now());
+    match super::service(draft).map(|service| Site::of(service)) {
+        // A rollback may bring its domain back.
+        Some(site) if site.names.is_empty() && is_current => {}
+        site => cluster.web.site = site.map(|site| site.to_string()).unwrap_or_default(),
+    }
     let before = cluster.web.clone();
     let result = edit(&mut cluster.web)?;
     if cluster.web != before {
@@ -223,15 +263,19 @@ pub(super) fn change<T>(
 }
 
 pub(super) fn insert(web: &mut WebAccess, id: &str, login: Login) -> Result<(), Denied> {
-    let is_active = |login: &Login| login.kind != LoginKind::Invitation;
-    let own = || web.logins.iter().filter(|(_, other)| other.user == login.user && is_active(other));
-    if is_active(&login)
-        && own().count() >= MOST_OF_USER
-        && let Some(oldest) = own().min_by_key(|(_, other)| other.created).map(|(id, _)| id.clone())
-    {
-        web.logins.remove(&oldest);
+    let now = login.created;
+    let is_active = |login: &Login| login.kind != LoginKind::Invitation && login.expires > now;
+    let own = web.logins.values_mut().filter(|other| other.user == login.user && is_active(other));
+    let own = Vec::from_iter(own);
+    if is_active(&login) && own.len() >= MOST_OF_USER {
+        own.into_iter().min_by_key(|other| other.created).into_iter().for_each(|oldest| end(oldest, now));
     }
     web.logins.insert(id.to_owned(), login);
+    let ended = web.logins.iter().filter(|(_, other)| other.expires <= now);
+    let first_ended = ended.min_by_key(|(_, other)| other.expires).map(|(id, _)| id.clone());
+    if let Some(id) = first_ended.filter(|_| web.logins.len() > MOST) {
+        web.logins.remove(&id);
+    }
     if web.logins.len() > MOST {
         return Err(Denied::Precondition(format!(
             "the web interface already has {MOST} logins and invitations: an admin can end some with `swarmctl ui revoke`"

@@ -5,10 +5,10 @@
 //! Never:   combines rules; admits a user whom no rule matches; keeps a login under rules that have changed.
 //! Start:   [`set`], [`log_in`].
 
-use swarm_types::web::sso::{CALLBACK, Identity, LIFETIME, Provider};
+use swarm_types::web::sso::{CALLBACK, Identity, LIFETIME, Provider, typed_name};
 use swarm_types::web::{Login, LoginKind, Proof, WebAccess};
 
-use super::login::{change, insert};
+use super::login::{change, end, insert};
 use crate::control::Denied;
 use crate::store::{Draft, View};
 
@@ -25,7 +25,7 @@ pub fn provider(view: &View) -> Option<&Provider> {
 
 /// Returns the URL to which the provider sends browsers back; none while the web interface is disabled.
 pub fn redirect_uri(view: &View) -> Option<String> {
-    Some(format!("https://{}{CALLBACK}", super::domain(view)?))
+    Some(format!("https://{}{CALLBACK}", super::host(view)?))
 }
 
 /// Returns the settings that result from `given`, whose empty fields keep their values. Another issuer keeps none, so that it never
@@ -37,7 +37,7 @@ pub fn merge(view: &View, given: &Provider) -> Result<Provider, Denied> {
     fn or<T: Clone + Default + PartialEq>(given: &T, old: T) -> T {
         if *given == T::default() { old } else { given.clone() }
     }
-    let old = provider(view).filter(|old| given.issuer.is_empty() || given.issuer == old.issuer);
+    let old = provider(view).filter(|old| given.issuer.is_empty() || is_same_issuer(given, old));
     let old = old.cloned().unwrap_or_default();
     let new = Provider {
         issuer: or(&given.issuer, old.issuer),
@@ -47,6 +47,9 @@ pub fn merge(view: &View, given: &Provider) -> Result<Provider, Denied> {
         scopes: or(&given.scopes, old.scopes),
         groups_claim: or(&given.groups_claim, old.groups_claim),
         rules: or(&given.rules, old.rules),
+        // Stored only if set, so that the defaults do not raise the feature level.
+        trust_email: given.trust_email.or(old.trust_email).filter(|is_set| *is_set),
+        no_groups_scope: given.no_groups_scope.or(old.no_groups_scope).filter(|is_set| *is_set),
     };
     let texts = [&new.issuer, &new.client_id, &new.client_secret, &new.roots_pem, &new.groups_claim];
     let bytes: usize = texts.into_iter().chain(&new.scopes).map(String::len).sum();
@@ -61,21 +64,36 @@ pub fn merge(view: &View, given: &Provider) -> Result<Provider, Denied> {
     }
 }
 
+/// Both spellings have their configuration at the same URL.
+fn is_same_issuer(one: &Provider, other: &Provider) -> bool {
+    one.issuer.trim_end_matches('/') == other.issuer.trim_end_matches('/')
+}
+
 /// Sets or removes the provider. Returns the number of logins that this ends: their groups are not stored, so their users
-/// have to log in again.
+/// have to log in again. Their running commands continue, unless the provider is replaced or removed.
 ///
 /// # Errors
 /// Fails if there is no cluster.
 pub fn set(draft: &mut Draft, provider: Option<&Provider>) -> Result<usize, Denied> {
     let meaning =
         |one: &Provider| Provider { client_secret: String::new(), roots_pem: String::new(), ..one.clone() };
+    let now = draft.now();
     change(draft, |web| {
-        let count = web.logins.len();
-        if web.provider.as_ref().map(meaning) != provider.map(meaning) {
+        let old = std::mem::replace(&mut web.provider, provider.cloned());
+        if old.as_ref().map(meaning) == provider.map(meaning) {
+            return Ok(0);
+        }
+        let mut count = 0;
+        for login in
+            web.logins.values_mut().filter(|login| login.kind.subject().is_some() && login.expires > now)
+        {
+            end(login, now);
+            count += 1;
+        }
+        if !old.as_ref().zip(provider).is_some_and(|(old, new)| is_same_issuer(old, new)) {
             web.logins.retain(|_, login| login.kind.subject().is_none());
         }
-        web.provider = provider.cloned();
-        Ok(count - web.logins.len())
+        Ok(count)
     })
 }
 
@@ -96,42 +114,56 @@ pub fn log_in(
         ));
     }
     let (user, now) = (identity.name(), draft.now());
-    let rule = used.rules.iter().find(|rule| rule.matches(identity)).ok_or_else(|| no_rule(identity))?;
+    let rule = used.rule_for(identity).ok_or_else(|| no_rule(used, identity))?;
     change(draft, |web| {
-        check_user(web, &user, &identity.subject)?;
         let login = Login {
             user,
             rights: rule.rights.clone(),
-            kind: LoginKind::Sso { subject: identity.subject.clone() },
+            kind: LoginKind::Sso { subject: identity.subject.clone(), aliases: identity.aliases() },
             digest: proof.digest.clone(),
             created: now,
             expires: now.plus(LIFETIME),
             address: address.to_owned(),
         };
+        check_user(web, &login)?;
         insert(web, &proof.id, login)
     })
 }
 
-fn check_user(web: &WebAccess, user: &str, subject: &str) -> Result<(), Denied> {
-    if web.blocked.iter().any(|(name, blocked)| name == user || blocked == subject) {
+fn check_user(web: &WebAccess, login: &Login) -> Result<(), Denied> {
+    let (user, subject) = (&login.user, login.kind.subject());
+    let applies = |(name, blocked): (&String, &String)| {
+        Some(blocked.as_str()) == subject || login.names().any(|own| own == typed_name(name))
+    };
+    if web.blocked.iter().any(applies) {
         return Err(Denied::Precondition(format!("an admin has blocked {user}")));
     }
-    // The audit log could not tell them apart.
-    if web.logins.values().any(|other| other.user == user && other.kind.subject() != Some(subject)) {
+    // The audit log could not tell them apart. An invitation with the address is for the same person.
+    let is_other_account = |other: &Login| other.kind.subject().is_some_and(|own| Some(own) != subject);
+    if web
+        .logins
+        .values()
+        .any(|other| other.user == *user && other.expires > login.created && is_other_account(other))
+    {
         return Err(Denied::Precondition(format!("another account of the provider is logged in as {user}")));
     }
     Ok(())
 }
 
 /// Says what the provider has sent, because a wrong rule and a missing claim look the same otherwise.
-fn no_rule(identity: &Identity) -> Denied {
+fn no_rule(provider: &Provider, identity: &Identity) -> Denied {
+    let address = match (&identity.email, &identity.unverified_email) {
+        (Some(_), _) if provider.is_private_account(identity) => "the address of a private Google account",
+        (Some(_), _) => "a verified email address",
+        (None, Some(_)) => "an email address that it has not verified",
+        (None, None) => "no verified email address",
+    };
     let groups = Vec::from_iter(
         identity.groups.iter().take(SHOWN_GROUPS).map(|group| group.escape_debug().to_string()),
     );
     Denied::Precondition(format!(
-        "no rule gives {} access. The provider has sent {}, and {}",
+        "no rule gives {} access. The provider has sent {address}, and {}",
         identity.name(),
-        if identity.email.is_some() { "a verified email address" } else { "no verified email address" },
         if groups.is_empty() { "no groups".to_owned() } else { format!("the groups {}", groups.join(", ")) }
     ))
 }
@@ -142,115 +174,11 @@ fn no_rule(identity: &Identity) -> Denied {
 /// Fails if the user is not blocked.
 pub fn unblock(draft: &mut Draft, user: &str) -> Result<(), Denied> {
     let not_found = || Denied::not_found("blocked user", user);
-    change(draft, |web| web.blocked.remove(&user.to_ascii_lowercase()).map(drop).ok_or_else(not_found))
+    change(draft, |web| {
+        let removed = web.blocked.extract_if(.., |name, _| typed_name(name) == typed_name(user)).count();
+        if removed > 0 { Ok(()) } else { Err(not_found()) }
+    })
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::super::login;
-    use super::super::tests::{enabled, is_logged_in, later, proof};
-    use super::*;
-
-    fn provider_with(rules: &[&str]) -> Provider {
-        Provider {
-            issuer: "https://id.example".into(),
-            client_id: "swarmd".into(),
-            client_secret: "secret".into(),
-            rules: rules.iter().map(|rule| rule.parse().unwrap()).collect(),
-            ..Provider::default()
-        }
-    }
-
-    fn with_rules() -> Draft {
-        let rules = [
-            "group=shop,role=operator,stack=shop",
-            "group=ops,role=admin",
-            "email=*@example.com,role=viewer",
-        ];
-        let mut draft = enabled();
-        set(&mut draft, Some(&provider_with(&rules))).unwrap();
-        draft
-    }
-
-    /// Returns the rights, or the refusal.
-    fn attempt(draft: &mut Draft, id: usize, subject: &str, email: &str, groups: &str) -> String {
-        let identity = Identity {
-            subject: subject.into(),
-            email: Some(email.to_owned()).filter(|email| !email.is_empty()),
-            username: Some("alice@example.com".into()),
-            groups: groups.split_whitespace().map(Into::into).collect(),
-        };
-        let (used, proof) = (provider(draft).unwrap().clone(), proof(id, "cookie"));
-        match log_in(draft, &used, &identity, &proof, "") {
-            Ok(()) => login::authenticate(draft, &proof, draft.now()).unwrap().rights.to_string(),
-            Err(denied) => denied.to_string(),
-        }
-    }
-
-    #[test]
-    fn the_first_matching_rule_decides_and_none_means_no_access() {
-        for (email, groups, expected) in [
-            ("a@example.com", "ops shop", "operator,stack=shop"),
-            ("", "ops", "admin"),
-            ("a@example.com", "Ops", "viewer"),
-            (
-                "a@other.example",
-                "x",
-                "no rule gives a@other.example access. The provider has sent a verified email address, and the groups x",
-            ),
-            (
-                "",
-                "",
-                "no rule gives sso:alice@example.com access. The provider has sent no verified email address, and no groups",
-            ),
-        ] {
-            let mut draft = with_rules();
-            assert_eq!(attempt(&mut draft, 1, "1", email, groups), expected);
-            assert_eq!(is_logged_in(&draft, 1), !expected.starts_with("no rule"));
-            assert!(!is_logged_in(&later(&draft, LIFETIME + Duration::from_millis(1)), 1));
-        }
-    }
-
-    #[test]
-    fn a_revoked_user_stays_out_under_any_address() {
-        let mut draft = with_rules();
-        assert_eq!(attempt(&mut draft, 1, "1", "a@example.com", ""), "viewer");
-        assert!(attempt(&mut draft, 2, "2", "A@example.com", "").contains("another account"));
-        login::revoke(&mut draft, &proof(1, "").id).unwrap();
-        assert_eq!(attempt(&mut draft, 1, "1", "a@example.com", ""), "viewer", "only a browser was revoked");
-        for user in ["A@example.com", "a@example.com", "never@example.com"] {
-            login::revoke(&mut draft, user).unwrap();
-        }
-        assert!(!is_logged_in(&draft, 1));
-        for (subject, email) in [("1", "a@example.com"), ("1", "new@example.com"), ("3", "never@example.com")]
-        {
-            assert_eq!(
-                attempt(&mut draft, 1, subject, email, "ops"),
-                format!("an admin has blocked {email}")
-            );
-        }
-        unblock(&mut draft, "A@example.com").unwrap();
-        assert_eq!(attempt(&mut draft, 1, "1", "a@example.com", ""), "viewer");
-    }
-
-    #[test]
-    fn other_rules_end_the_logins_and_another_secret_does_not() {
-        let mut draft = with_rules();
-        let used = provider(&draft).unwrap().clone();
-        attempt(&mut draft, 1, "1", "a@example.com", "");
-        let mut change = |given: Provider| merge(&draft, &given).and_then(|new| set(&mut draft, Some(&new)));
-        assert_eq!(change(Provider { client_secret: "next".into(), ..Provider::default() }), Ok(0));
-        assert!(change(Provider { issuer: "https://other.example".into(), ..Provider::default() }).is_err());
-        let rules = provider_with(&["group=ops,role=viewer"]).rules;
-        assert_eq!(change(Provider { rules, ..Provider::default() }), Ok(1));
-        assert_eq!(provider(&draft).unwrap().client_secret, "next");
-        let identity = Identity { groups: vec!["ops".into()], ..Identity::default() };
-        assert!(
-            log_in(&mut draft, &used, &identity, &proof(1, "cookie"), "").is_err(),
-            "begun under the old rules"
-        );
-        assert!(!is_logged_in(&draft, 1));
-    }
-}
+mod tests;

@@ -8,7 +8,7 @@ use swarm_types::id::ServiceId;
 use swarm_types::network::Network;
 use swarm_types::node::Availability;
 use swarm_types::rights::Rights;
-use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::UpdateOrder;
 use swarm_types::testing;
@@ -47,7 +47,7 @@ pub(super) fn proof(id: usize, digest: &str) -> Proof {
 }
 
 fn invite(draft: &mut Draft, id: usize, user: &str) -> Result<(Timestamp, Vec<String>), Denied> {
-    login::invite(draft, &proof(id, "link"), user.into(), &Rights::viewer(), INVITATION_LIFETIME)
+    login::invite(draft, &proof(id, "link"), user, &Rights::viewer(), INVITATION_LIFETIME)
 }
 
 fn accept(draft: &mut Draft, id: usize) -> Result<(), Denied> {
@@ -59,12 +59,16 @@ fn disable(draft: &mut Draft) {
     draft.delete_service(&id);
 }
 
-/// True if the cookie of a login counts. Its certificates must agree.
+/// True if the cookie of a login counts. Its certificates must count then too.
 pub(super) fn is_logged_in(draft: &Draft, id: usize) -> bool {
-    let cookie = proof(id, "cookie");
-    let login = login::authenticate(draft, &cookie, draft.now());
-    assert_eq!(login, login::of_certificate(draft, &certificate_name(&cookie.id), draft.now()));
-    login.is_some()
+    let is_logged_in = login::authenticate(draft, &proof(id, "cookie"), draft.now()).is_some();
+    assert!(!is_logged_in || runs_commands(draft, id));
+    is_logged_in
+}
+
+/// True if the certificates of a login count.
+pub(super) fn runs_commands(draft: &Draft, id: usize) -> bool {
+    login::of_certificate(draft, &certificate_name(&proof(id, "").id), draft.now()).is_some()
 }
 
 #[test]
@@ -93,7 +97,7 @@ fn an_invitation_works_once_and_only_while_it_is_valid() {
 fn a_link_is_no_cookie_and_a_cookie_is_no_link() {
     let mut draft = enabled();
     invite(&mut draft, 1, "alice").unwrap();
-    assert!(!is_logged_in(&draft, 1));
+    assert!(!runs_commands(&draft, 1));
     assert_eq!(login::authenticate(&draft, &proof(1, "link"), draft.now()), None);
     accept(&mut draft, 1).unwrap();
     assert_eq!(login::authenticate(&draft, &proof(1, "link"), draft.now()), None);
@@ -116,15 +120,67 @@ fn a_login_ends_with_its_time_its_logout_or_the_interface() {
     login::log_out(&mut draft, &proof(2, "guess")).unwrap();
     assert_eq!([1, 2].map(|id| is_logged_in(&draft, id)), [false, true]);
     disable(&mut draft);
-    assert!(!is_logged_in(&draft, 2));
+    assert!(!runs_commands(&draft, 2));
     assert!(invite(&mut draft, 3, "bob").unwrap_err().to_string().contains("ui enable"));
+}
+
+#[test]
+fn only_a_revocation_ends_the_commands_of_a_login() {
+    let mut draft = enabled();
+    for id in [1, 2] {
+        invite(&mut draft, id, "alice@example.com").and_then(|_| accept(&mut draft, id)).unwrap();
+    }
+    assert!(runs_commands(&later(&draft, INVITED_LIFETIME), 1));
+    login::log_out(&mut draft, &proof(1, "cookie")).unwrap();
+    invite(&mut draft, 3, "anna.meier").unwrap();
+    assert!(runs_commands(&draft, 1) && login::all(&draft, draft.now()).count() == 2);
+    assert_eq!(login::authenticate(&draft, &proof(1, "cookie"), Timestamp::ZERO), None, "with a slow clock");
+    assert!(!runs_commands(&later(&draft, swarm_types::web::CERTIFICATE_LIFETIME), 1));
+    assert_eq!(login::revoke(&mut draft, "Alice@example.com").unwrap().1, [""; 0]);
+    assert!(!runs_commands(&draft, 1) && !runs_commands(&draft, 2));
+    assert!(invite(&mut draft, 4, "sso:bob").is_err());
+}
+
+#[test]
+fn a_rollback_of_the_service_keeps_the_logins_unless_another_could_get_them() {
+    type Case = (fn(&mut ServiceSpec), &'static str, bool);
+    let cases: [Case; 6] = [
+        (|spec| Arc::make_mut(&mut spec.task).container.image = "nginx".into(), "shop.example", true),
+        (|spec| spec.domains.clear(), "shop.example", true),
+        (|spec| spec.domains.clear(), "ops.example/x", false),
+        (|spec| spec.domains.clear(), "*.ops.example", true),
+        (|spec| spec.domains.push("second.example".parse().unwrap()), "shop.example", true),
+        (|spec| spec.domains[0].name = "new.example".into(), "shop.example", false),
+    ];
+    for (number, (change, other, expected)) in cases.into_iter().enumerate() {
+        let mut world = Testbed::new(&[]);
+        world.change(|draft| {
+            draft.put_cluster(Cluster { id: "c".into(), ..Cluster::default() });
+        });
+        world.service(interface());
+        world.change(|draft| invite(draft, 1, "alice").and_then(|_| accept(draft, 1)).unwrap());
+        let deploy = |world: &mut Testbed, spec| {
+            let service = Service { spec, ..Service::clone(world.view().service_by_name(SERVICE).unwrap()) };
+            world.change(|draft| assert!(draft.put_service(service)));
+            world.settle_now();
+        };
+        let mut changed = interface();
+        change(&mut changed);
+        deploy(&mut world, changed);
+        let other = other.parse().unwrap();
+        world.service(testing::service("site").with(|spec, _| spec.domains = vec![other]).build());
+        world.settle_now();
+        let id = world.view().service_by_name("site").unwrap().id;
+        world.change(|draft| assert!(draft.delete_service(&id)));
+        deploy(&mut world, interface());
+        assert_eq!(is_logged_in(&Draft::new(world.view(), world.now), 1), expected, "{number}");
+    }
 }
 
 #[test]
 fn an_invitation_warns_of_other_rights_and_unknown_stacks() {
     let mut draft = enabled();
-    login::invite(&mut draft, &proof(1, "link"), "alice".into(), &Rights::default(), INVITATION_LIFETIME)
-        .unwrap();
+    login::invite(&mut draft, &proof(1, "link"), "alice", &Rights::default(), INVITATION_LIFETIME).unwrap();
     assert_eq!(
         invite(&mut draft, 2, "alice").unwrap().1,
         ["alice also keeps the permissions `admin`: end them with `swarmctl ui revoke 0000000000000001`"]
@@ -132,7 +188,7 @@ fn an_invitation_warns_of_other_rights_and_unknown_stacks() {
     assert!(invite(&mut draft, 3, "root").is_err());
     let typo = "viewer,stack=shpo".parse().unwrap();
     let (_, warnings) =
-        login::invite(&mut draft, &proof(4, "link"), "bob".into(), &typo, INVITATION_LIFETIME).unwrap();
+        login::invite(&mut draft, &proof(4, "link"), "bob", &typo, INVITATION_LIFETIME).unwrap();
     assert_eq!(warnings, ["stack shpo has no services yet"]);
 }
 
@@ -230,9 +286,13 @@ fn no_login_survives_the_release_of_its_name() {
         }
         service.spec.domains = vec![domain.parse().unwrap()];
         draft.put_service(service);
-        assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}");
+        assert_eq!([is_logged_in(&draft, 1), runs_commands(&draft, 1)], [expected; 2], "{id} {domain}");
         invite(&mut draft, 2, "bob").unwrap();
-        assert_eq!(is_logged_in(&draft, 1), expected, "{id} {domain}, after the next change");
+        assert_eq!(
+            [is_logged_in(&draft, 1), runs_commands(&draft, 1)],
+            [expected; 2],
+            "{id} {domain}, after the next change"
+        );
     }
 }
 

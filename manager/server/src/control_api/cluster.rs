@@ -119,7 +119,7 @@ pub(super) fn unlock_key(view: &View) -> Result<v1::GetUnlockKeyResponse, Status
     Ok(v1::GetUnlockKeyResponse { unlock_key: current(view)?.unlock_key.text.clone() })
 }
 
-pub(crate) fn admin_name(name: &str) -> Result<NodeId, Status> {
+pub(super) fn admin_name(name: &str) -> Result<NodeId, Status> {
     match swarm_identity::peer::is_id(name) {
         true if swarm_types::web::login_id(&NodeId::new(name)).is_some() => {
             Err(Status::invalid_argument("name: it is reserved for a login of the web interface"))

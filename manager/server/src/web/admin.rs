@@ -12,7 +12,6 @@ use swarm_types::web::sso::Provider;
 use tonic::{Request, Response, Status};
 
 use crate::call::status::{denied, malformed};
-use crate::control_api::admin_name;
 use crate::shared::Shared;
 
 pub(crate) struct WebAdminApi(pub(crate) Arc<Shared>);
@@ -24,7 +23,6 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         request: Request<v1::InviteRequest>,
     ) -> Result<Response<v1::InviteResponse>, Status> {
         let request = request.into_inner();
-        let user = admin_name(&request.user)?;
         // Unlike those of a certificate, empty rights are an error.
         let rights: Rights =
             request.rights.parse().map_err(|e| Status::invalid_argument(format!("rights: {e}")))?;
@@ -34,8 +32,8 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         };
         let (token, proof) = super::new_token(None)?;
         let invited = self.0.write(|draft, _| {
-            let (expires, warnings) = login::invite(draft, &proof, user, &rights, ttl)?;
-            Ok((web::domain(draft).unwrap_or_default().to_owned(), expires, warnings))
+            let (expires, warnings) = login::invite(draft, &proof, &request.user, &rights, ttl)?;
+            Ok((web::host(draft).unwrap_or_default().to_owned(), expires, warnings))
         });
         let (domain, expires, warnings) = invited.await?;
         Ok(Response::new(v1::InviteResponse { token, domain, expires_ms: expires.0, warnings }))
@@ -65,13 +63,15 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         &self,
         request: Request<v1::SetSsoRequest>,
     ) -> Result<Response<v1::SetSsoResponse>, Status> {
-        let given = request.into_inner().provider.map(Provider::try_from).transpose().map_err(malformed)?;
-        if let Some(given) = &given {
+        let mut given =
+            request.into_inner().provider.map(Provider::try_from).transpose().map_err(malformed)?;
+        if let Some(given) = &mut given {
             self.0.barrier().await?;
             let merged = sso::merge(&self.0.state.view(), given).map_err(|e| denied(&e))?;
-            Discovered::fetch(&merged).await.map_err(|e| {
+            let found = Discovered::fetch_either(&merged).await.map_err(|e| {
                 Status::failed_precondition(format!("{e}. Check --issuer, and for a private CA, use --ca"))
             })?;
+            given.issuer.clone_from(&found.settings().issuer);
         }
         let ended = self.0.write(|draft, _| {
             let merged = given.as_ref().map(|given| sso::merge(draft, given)).transpose()?;

@@ -69,8 +69,8 @@ impl SingleSignOn {
         let busy = |_| Status::failed_precondition("too many logins are in progress: try again");
         let _permit = self.exchanges.try_acquire().map_err(busy)?;
         let (provider, uri) = self.provider(shared).await?;
-        let v1::FinishSsoRequest { secret, state, code, error, address: _ } = request;
-        let callback = Callback { secret, state, code, error };
+        let v1::FinishSsoRequest { secret, state, code, error, error_description, address: _ } = request;
+        let callback = Callback { secret, state, code, error, error_description };
         let identity = provider.finish(&uri, &callback, shared.clock.wall()).await.map_err(for_user)?;
         let ((token, proof), user) = (super::new_token(None)?, identity.name());
         let stored =
@@ -83,8 +83,8 @@ impl SingleSignOn {
 fn for_user(error: SsoError) -> Status {
     match error {
         SsoError::Refused(why) => Status::unauthenticated(why),
-        SsoError::Provider(error) => {
-            tracing::warn!(error, "single sign-on failed");
+        SsoError::Provider(_) | SsoError::Issuer(_) => {
+            tracing::warn!(%error, "single sign-on failed");
             Status::failed_precondition(
                 "a request to the identity provider has failed. The leader's log has the cause",
             )

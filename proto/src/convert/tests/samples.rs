@@ -606,7 +606,11 @@ pub(super) fn web_access() -> swarm_types::web::WebAccess {
         expires: Timestamp(4),
         address: "192.0.2.9".into(),
     };
-    let kinds = [LoginKind::Invitation, LoginKind::Invited, LoginKind::Sso { subject: "17".into() }];
+    let kinds = [
+        LoginKind::Invitation,
+        LoginKind::Invited,
+        LoginKind::Sso { subject: "17".into(), aliases: vec!["sso:al".into()] },
+    ];
     WebAccess {
         logins: kinds.map(|kind| (kind.as_str().to_owned(), login(kind))).into(),
         provider: Some(swarm_types::web::sso::Provider {
@@ -617,6 +621,8 @@ pub(super) fn web_access() -> swarm_types::web::WebAccess {
             scopes: vec!["o".into()],
             groups_claim: "g".into(),
             rules: vec!["group=ops,role=viewer".parse().unwrap()],
+            trust_email: Some(true),
+            no_groups_scope: Some(true),
         }),
         site: "s ops.example".into(),
         blocked: [("mal@example.com".into(), "18".into())].into(),

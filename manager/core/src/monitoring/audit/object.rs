@@ -107,6 +107,11 @@ pub(super) fn cluster(cluster: &Cluster, view: &View, is_by_user: bool) -> Field
         fields.hide("ui.sso.ca", &provider.roots_pem);
         fields.list("ui.sso.scopes", provider.scopes.iter());
         fields.show("ui.sso.groups-claim", &provider.groups_claim);
+        for (key, value) in
+            [("trust-email", provider.trust_email), ("no-groups-scope", provider.no_groups_scope)]
+        {
+            fields.show(format!("ui.sso.{key}"), if value == Some(true) { "true" } else { "" });
+        }
         for (number, rule) in (1..).zip(&provider.rules) {
             fields.show(format!("ui.sso.rule.{number}"), rule);
         }
