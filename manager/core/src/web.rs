@@ -3,10 +3,11 @@
 //! Reads:   services, the cluster.
 //! Writes:  the logins of the cluster.
 //! Never:   sees the secret of a token; gives a login other rights than an admin has chosen.
-//! Start:   [`login::invite`], [`login::authenticate`], [`sso::log_in`].
+//! Start:   [`login::invite`], [`login::authenticate`], [`sso::log_in`], [`harm::check`].
 //!
 //! In other crates: `types/src/web.rs`, `manager/server/src/web.rs`.
 
+pub mod harm;
 pub mod login;
 mod site;
 pub mod sso;
@@ -21,7 +22,8 @@ use swarm_types::web::{SERVICE, own_host};
 
 use crate::store::View;
 
-/// Returns the service of the web interface; none while that is disabled.
+/// Returns the service of the web interface; none while that is disabled. One that has logins stays the interface after a change of
+/// its image, so that a rollback loses nothing.
 pub fn service(view: &View) -> Option<&Arc<Service>> {
     let has_logins = |service: &Service| site::stored(view).is_some_and(|site| site.service == service.id);
     view.service_by_name(SERVICE)

@@ -223,7 +223,8 @@ fn gateway(spec: &ServiceSpec, networks: &[Arc<Network>]) -> bool {
 
 /// Returns warnings about what a command has changed. Unlike [`warnings`], the next command does not repeat them.
 pub fn change_warnings(draft: &Draft) -> Vec<String> {
-    [domain::access::all_warnings(draft), crate::volume::writers::warnings(draft)].concat()
+    let of_interface = Vec::from_iter(crate::web::harm::warning(draft));
+    [domain::access::all_warnings(draft), crate::volume::writers::warnings(draft), of_interface].concat()
 }
 
 /// Returns a warning for each limit of a service that a node for its tasks cannot enforce.

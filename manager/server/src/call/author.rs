@@ -33,6 +33,8 @@ const WEB: &str = "web";
 tokio::task_local! {
     /// Author of the call that the task answers.
     static AUTHOR: Author;
+    /// True if a login of the web interface has made it. The author cannot tell: a node may be named like [`WEB`].
+    static IS_OF_LOGIN: bool;
 }
 
 /// Name of the account of a client on a local socket.
@@ -55,6 +57,11 @@ pub fn calls_of_local_user(name: String, calls: Calls) -> Calls {
 /// Returns the author of the present call; an empty one in the manager's own work.
 fn current() -> Author {
     AUTHOR.try_with(Author::clone).unwrap_or_default()
+}
+
+/// True if a login of the web interface has made the present call.
+pub(crate) fn is_web_login() -> bool {
+    IS_OF_LOGIN.try_with(|is_of_login| *is_of_login).unwrap_or(false)
 }
 
 /// Returns `work` with the author of the present call, for another task.
@@ -100,8 +107,10 @@ impl Keeper for Identify {
             return service.call(request).await;
         }
         let author = identify(&mut request, &self.0.state.view(), &self.0.node);
+        let certificate = super::admin_certificate::of_call(request.extensions(), request.headers());
+        let is_of_login = certificate.is_some_and(|one| swarm_types::web::login_id(&one.node).is_some());
         let answer = service.call(request);
-        AUTHOR.scope(author, answer).await
+        AUTHOR.scope(author, IS_OF_LOGIN.scope(is_of_login, answer)).await
     }
 }
 

@@ -79,6 +79,9 @@ pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
 /// Completes and checks the changes of the command that runs in this task.
 pub(crate) fn check_changes(draft: &mut Draft) -> Result<(), Status> {
     stack_limit::mark(draft);
+    if super::author::is_web_login() {
+        swarm_manager_core::web::harm::check(draft).map_err(|e| super::status::denied(&e))?;
+    }
     let checked =
         STACKS.try_with(|rights| stack_limit::check(draft, rights).map_err(|why| beyond(rights, &why)));
     checked.unwrap_or(Ok(()))

@@ -65,6 +65,7 @@ pub(super) async fn run(
     let caller = Caller {
         level: shared.state.level(),
         stacks: user_rights::stacks(),
+        is_web_login: crate::call::author::is_web_login(),
         with_changes: request.with_changes,
     };
     let work = move |may_continue: &dyn Fn() -> bool| {
@@ -101,6 +102,7 @@ struct Caller {
     level: u32,
     /// Rights of a user who is limited to stacks.
     stacks: Option<Rights>,
+    is_web_login: bool,
     with_changes: bool,
 }
 
@@ -181,6 +183,9 @@ fn simulate(
         }
         let warnings = run.write(|draft, context| {
             let warnings = caller.write(draft, context, command)?;
+            if caller.is_web_login {
+                swarm_manager_core::web::harm::check(draft)?;
+            }
             response.changes.extend(caller.changes(draft));
             let own = draft.services().chain(draft.base().services()).filter(|service| caller.sees(service));
             visible.extend(own.map(|service| service.spec.annotations.name.clone()));
