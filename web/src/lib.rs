@@ -27,11 +27,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use swarm_types::rights::Rights;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use tokio_rustls::server::TlsStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -108,6 +110,7 @@ impl Server {
     }
 
     /// Returns a server for a domain. The nodes' proxies connect to it with TLS, and expect this certificate (PKCS#8 for the key).
+    /// With `own_host`, browsers connect themselves or through a proxy of the team, and open it at that host.
     ///
     /// # Errors
     /// The key cannot be used.
@@ -115,6 +118,7 @@ impl Server {
         logins: impl Logins,
         chain: Vec<CertificateDer<'static>>,
         key: Vec<u8>,
+        own_host: Option<String>,
     ) -> io::Result<Arc<Server>> {
         let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
@@ -123,7 +127,7 @@ impl Server {
                 builder.with_no_client_auth().with_single_cert(chain, PrivatePkcs8KeyDer::from(key).into())
             });
         let tls = Some(Arc::new(config.map_err(io::Error::other)?).into());
-        let audience = Audience::Team(Team::new(logins));
+        let audience = Audience::Team(Team::new(logins, own_host));
         Ok(Arc::new(Server { audience, directory: None, tls, processes: Processes::default() }))
     }
 
@@ -162,9 +166,24 @@ impl Server {
     }
 
     async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
-        let Some(tls) = &self.tls else { return request::serve(self, stream).await };
-        if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(stream)).await {
-            request::serve(self, stream).await;
+        let Some(tls) = self.tls.clone() else { return request::serve(self, stream, None).await };
+        let peer = stream.peer_addr().ok().map(|peer| peer.ip());
+        if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_WITHIN, handshake(&tls, stream)).await {
+            request::serve(self, stream, peer).await;
         }
     }
+}
+
+/// Answers plain HTTP with advice, because a browser uses that for an address with a port.
+async fn handshake(tls: &TlsAcceptor, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    const ADVICE: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nThis is the web interface of swarmd. Open its address with https://\n";
+    let mut request = [0; 4096];
+    if stream.peek(&mut request[..1]).await? == 0 || !request[0].is_ascii_uppercase() {
+        return tls.accept(stream).await;
+    }
+    stream.write_all(ADVICE).await?;
+    stream.shutdown().await?;
+    // Unread data would reset the connection before the browser has the answer.
+    while stream.read(&mut request).await? > 0 {}
+    Err(io::ErrorKind::InvalidData.into())
 }

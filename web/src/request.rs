@@ -1,6 +1,7 @@
 //! HTTP: checks where a request comes from, and answers with a static file, a login or a WebSocket. No data of the cluster is sent by HTTP.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -41,11 +42,15 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-/// Serves one connection.
-pub(crate) async fn serve(server: Arc<Server>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+/// Serves one connection. `peer`: its other end, if it is of a team.
+pub(crate) async fn serve(
+    server: Arc<Server>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    peer: Option<IpAddr>,
+) {
     let upgrade = Mutex::new(None);
     let service = service_fn(|request| async {
-        let mut response = answer(&server, request, &upgrade).await;
+        let mut response = answer(&server, request, peer, &upgrade).await;
         for (name, value) in HEADERS {
             response.headers_mut().insert(name, HeaderValue::from_static(value));
         }
@@ -66,6 +71,7 @@ pub(crate) async fn serve(server: Arc<Server>, stream: impl AsyncRead + AsyncWri
 async fn answer(
     server: &Server,
     mut request: Request<Incoming>,
+    peer: Option<IpAddr>,
     upgrade: &Mutex<Option<Upgrade>>,
 ) -> Response {
     let is_socket = request.uri().path() == "/socket";
@@ -74,15 +80,17 @@ async fn answer(
         Audience::Local { .. } => None,
         Audience::Team(team) => Some(team),
     };
+    let visitor =
+        team.map_or_else(|| Visitor::of(request.headers()), |team| team.visitor(request.headers(), peer));
     let checked = match team {
         None => check_source(request.headers(), is_socket),
-        Some(_) => team::check_source(request.headers(), is_socket || !only_reads),
+        Some(_) => team::check_source(request.headers(), &visitor, is_socket || !only_reads),
     };
     if let Err(reason) = checked {
         return refuse(StatusCode::FORBIDDEN, reason);
     }
     if let Some(team) = team.filter(|_| request.uri().path().starts_with(team::PATHS)) {
-        return team.answer(request).await;
+        return team.answer(request, &visitor).await;
     }
     if !only_reads {
         return refuse(StatusCode::METHOD_NOT_ALLOWED, "Only GET and HEAD are allowed.");
@@ -93,7 +101,6 @@ async fn answer(
             None => refuse(StatusCode::NOT_FOUND, "No such file."),
         };
     }
-    let visitor = Visitor::of(request.headers());
     let unverified = match team.map(|team| team.begin(&visitor)) {
         Some(None) => return team::too_many(),
         slot => slot.flatten(),
@@ -115,8 +122,7 @@ async fn answer(
 /// checked, because an SSH tunnel may have another one.
 fn check_source(headers: &HeaderMap, needs_origin: bool) -> Result<(), &'static str> {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name =
-        host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    let name = swarm_types::web::without_port(host);
     if !["127.0.0.1", "localhost", "[::1]"].iter().any(|known| name.eq_ignore_ascii_case(known)) {
         return Err("Open this page at 127.0.0.1 or localhost. From another machine, use an SSH tunnel.");
     }

@@ -11,7 +11,7 @@ use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::state::TaskState;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
@@ -109,6 +109,7 @@ fn welcome(user: &User, title: &str, token: &str) -> Value {
         "token": token,
         "title": title,
         "user": user.name,
+        "rights": user.rights.to_string(),
         "stacks": user.rights.stacks(),
         "calls": relay::CALLS.lines().filter(is_permitted).collect::<Vec<_>>(),
         "actions": actions.map(action).collect::<Vec<_>>(),
@@ -127,13 +128,16 @@ async fn serve_calls(
     mut socket: WebSocketStream<impl AsyncRead + AsyncWrite + Unpin>,
 ) -> bool {
     let (frames, mut outgoing) = mpsc::channel(16);
-    let renewal = |cluster: Arc<dyn Cluster>| async move { cluster.renewed().await };
-    let mut renewed = Box::pin(renewal(Arc::clone(&user.cluster)));
+    let (sender, mut access) = watch::channel(Ok(Arc::clone(&user.cluster)));
+    let mut renewal = JoinSet::new();
+    renewal.spawn(follow_login(Arc::clone(&user.cluster), sender));
     let mut calls =
         Calls { server, user, channel: None, frames, open: HashMap::new(), tasks: JoinSet::new() };
     loop {
         let frame = tokio::select! {
             message = socket.next() => match message {
+                // The next round closes the socket.
+                Some(Ok(_)) if access.borrow().is_err() => continue,
                 Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
                 Some(Ok(Message::Binary(bytes))) => {
                     let Some((call, frame)) = frame::parse(bytes) else { return true };
@@ -147,10 +151,9 @@ async fn serve_calls(
                 ended.ok().and_then(|call| calls.open.remove(&call));
                 continue;
             }
-            next = &mut renewed => match next {
+            next = next_access(&mut access) => match next {
                 // Open calls keep their connection.
                 Ok(cluster) => {
-                    renewed.set(renewal(Arc::clone(&cluster)));
                     (calls.user.cluster, calls.channel) = (cluster, None);
                     continue;
                 }
@@ -168,6 +171,24 @@ async fn serve_calls(
             return socket.any(is_close).await;
         }
     }
+}
+
+/// The credentials for new calls, or the reason why the login has ended.
+type Access = Result<Arc<dyn Cluster>, Status>;
+
+/// Runs beside its tab, which can stall its socket: the certificate of a login outlasts a logout.
+async fn follow_login(mut cluster: Arc<dyn Cluster>, access: watch::Sender<Access>) {
+    loop {
+        let next = cluster.renewed().await;
+        drop(access.send_replace(next.clone()));
+        let Ok(next) = next else { return };
+        cluster = next;
+    }
+}
+
+async fn next_access(access: &mut watch::Receiver<Access>) -> Access {
+    access.changed().await.map_err(|_| Status::internal("the login is no longer checked"))?;
+    access.borrow().clone()
 }
 
 /// The calls of a tab.

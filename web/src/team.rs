@@ -1,5 +1,6 @@
 //! Login at a domain: a cookie whose token the managers check. The server stores nothing, so any of its tasks serves any browser.
 
+mod refusal;
 mod sso;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,6 +18,7 @@ use tonic::{Code, Status};
 use crate::User;
 use crate::limit::{self, Attempts, Slot, Slots};
 use crate::request::{Response, refuse, respond};
+use refusal::Refusal;
 pub use sso::Callback;
 
 /// Beginning of the paths that [`Team::answer`] serves.
@@ -99,9 +101,15 @@ fn with_cookie(mut response: Response, name: &str, value: &str, lifetime: Durati
 }
 
 /// Refuses requests of other sites. Browsers send the cookie with those of sibling domains, whatever `SameSite` is.
-pub(crate) fn check_source(headers: &HeaderMap, needs_origin: bool) -> Result<(), &'static str> {
+pub(crate) fn check_source(
+    headers: &HeaderMap,
+    visitor: &Visitor,
+    needs_origin: bool,
+) -> Result<(), &'static str> {
+    // A port of its own is open on every node, so the interface has more addresses than the one in its links.
+    let hosts = [&visitor.host, &Visitor::of(headers).host];
     match headers.get(header::ORIGIN) {
-        Some(origin) if *origin == format!("https://{}", Visitor::of(headers).host) => Ok(()),
+        Some(origin) if hosts.iter().any(|host| *origin == format!("https://{host}")) => Ok(()),
         None if !needs_origin => Ok(()),
         _ => Err("Requests from other origins are not allowed."),
     }
@@ -110,15 +118,25 @@ pub(crate) fn check_source(headers: &HeaderMap, needs_origin: bool) -> Result<()
 /// The logins of a server, with their limits.
 pub(crate) struct Team {
     logins: Box<dyn Logins>,
+    /// See [`Server::for_team`](crate::Server::for_team).
+    own_host: Option<String>,
     attempts: Attempts,
     unverified: Slots,
     tabs: Slots,
 }
 
 impl Team {
-    pub(crate) fn new(logins: impl Logins) -> Team {
+    pub(crate) fn new(logins: impl Logins, own_host: Option<String>) -> Team {
         let (attempts, unverified, tabs) = Default::default();
-        Team { logins: Box::new(logins), attempts, unverified, tabs }
+        Team { logins: Box::new(logins), own_host, attempts, unverified, tabs }
+    }
+
+    /// Returns the browser of a request that `peer` has sent.
+    pub(crate) fn visitor(&self, headers: &HeaderMap, peer: Option<IpAddr>) -> Visitor {
+        let told = Visitor::of(headers);
+        let Some(host) = self.own_host.clone() else { return told };
+        // No proxy of ours has checked the headers, and that of the team may have replaced the host.
+        Visitor { host, address: peer.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), ..told }
     }
 
     /// Returns the permission for a request whose login is not verified yet.
@@ -141,38 +159,43 @@ impl Team {
     }
 
     /// Answers a request under [`PATHS`], whose origin has been checked.
-    pub(crate) async fn answer(&self, request: Request<Incoming>) -> Response {
-        let visitor = Visitor::of(request.headers());
+    pub(crate) async fn answer(&self, request: Request<Incoming>, visitor: &Visitor) -> Response {
         // Each login screen asks this.
         let is_free = request.uri().path() == "/login/methods";
-        let Some(_slot) = self.begin(&visitor).filter(|_| is_free || self.attempts.admit(visitor.address))
+        let Some(_slot) = self.begin(visitor).filter(|_| is_free || self.attempts.admit(visitor.address))
         else {
             return too_many();
         };
-        // After single sign-on, the browser shows this answer instead of the page.
-        let advice = match *request.method() {
-            Method::GET => format!("\n\nTo try again, open https://{}", visitor.host),
-            _ => String::new(),
-        };
+        let is_navigation = request.method() == Method::GET && !is_free;
         let done = || respond(StatusCode::NO_CONTENT, "text/plain", Default::default());
         let result = match (request.method().clone(), request.uri().path()) {
             (Method::POST, "/login/invitation") => within(self.accept(request, visitor.address))
                 .await
                 .map(|login| with_cookie(done(), COOKIE, &login.token, login.lifetime)),
-            (Method::POST, "/login/end") => match within(self.logins.log_out(&visitor.token)).await {
-                Err(status) if status.code() != Code::Unauthenticated => Err(status),
-                _ => Ok(with_cookie(done(), COOKIE, "", Duration::ZERO)),
-            },
+            (Method::POST, "/login/end") => {
+                // The browser may be another person's, so it loses its cookie in any case.
+                let answer = match within(self.logins.log_out(&visitor.token)).await {
+                    Err(status) if status.code() != Code::Unauthenticated => refuse(
+                        StatusCode::ACCEPTED,
+                        "This browser is logged out. The managers are not responding, so they list its login until it expires.",
+                    ),
+                    _ => done(),
+                };
+                Ok(with_cookie(answer, COOKIE, "", Duration::ZERO))
+            }
             (Method::GET, "/login/methods") => within(self.logins.has_sso()).await.map(|has_sso| {
                 respond(StatusCode::OK, "application/json", json!({ "hasSso": has_sso }).to_string().into())
             }),
             (Method::GET, "/login/sso") => within(sso::begin(&*self.logins, request.uri())).await,
             (Method::GET, CALLBACK) => {
-                within(sso::finish(&*self.logins, request.uri(), request.headers())).await
+                within(sso::finish(&*self.logins, request.uri(), request.headers(), visitor)).await
             }
             _ => Ok(refuse(StatusCode::NOT_FOUND, "No such file.")),
         };
-        result.unwrap_or_else(|status| failure(&status, &advice))
+        result.unwrap_or_else(|status| match is_navigation {
+            true => Refusal::of(&status).page(&visitor.host),
+            false => Refusal::of(&status).text(),
+        })
     }
 
     async fn accept(&self, request: Request<Incoming>, address: IpAddr) -> Result<NewLogin, Status> {
@@ -184,16 +207,6 @@ impl Team {
 
 pub(crate) fn too_many() -> Response {
     refuse(StatusCode::TOO_MANY_REQUESTS, "Too many attempts from your address. Try again in a minute.")
-}
-
-/// Returns the answer to a failed login. Other errors than refusals may describe the cluster, so only the managers' log has them.
-fn failure(status: &Status, advice: &str) -> Response {
-    match status.code() {
-        Code::Unauthenticated | Code::FailedPrecondition => {
-            refuse(StatusCode::FORBIDDEN, &format!("Cannot log in: {}.{advice}", status.message()))
-        }
-        _ => refuse(StatusCode::SERVICE_UNAVAILABLE, &format!("The managers are not responding.{advice}")),
-    }
 }
 
 async fn within<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

@@ -35,9 +35,9 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum UiCommand {
-    /// Serve the interface from the managers at a domain, or change that domain
+    /// Serve the interface from the managers at a domain or a port, or change that
     Enable(enable::Args),
-    /// Stop serving the interface at its domain, and end all logins
+    /// Stop serving the interface from the managers, and end all logins
     Disable,
     /// Print a link that logs in one browser of a user
     Invite(invite::Args),
@@ -50,7 +50,7 @@ enum UiCommand {
     Sso(sso::SsoCommand),
     /// The program of the service that `ui enable` creates
     #[command(hide = true)]
-    Serve,
+    Serve(serve::Args),
 }
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         Some(UiCommand::Logins(args)) => logins::list(args, &connect().await?).await,
         Some(UiCommand::Revoke(args)) => logins::revoke(args, &connect().await?).await,
         Some(UiCommand::Sso(command)) => sso::run(command, &connect().await?).await,
-        Some(UiCommand::Serve) => serve::run().await,
+        Some(UiCommand::Serve(args)) => serve::run(args).await,
     }
 }
 

@@ -84,6 +84,55 @@ fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
     h.end();
 }
 
+#[test]
+fn the_interface_has_a_port_of_its_own_beside_a_proxy() {
+    let h = Hosts::up(1, 0);
+    h.load();
+    h.ok("m1", "service create -d --no-resolve-image --name proxy --replicas 0 -p 80:80 -p 443:443 demo:1");
+    h.refused("m1", "ui enable -d --domain ops.localhost", "ui enable --port 9443");
+    h.ok("m1", "ui enable -q --port 9443");
+    let host = h.address("m1").replace(":2377", ":9443");
+    let invite = |user: &str| h.ok("m1", &format!("ui invite {user} --role viewer")).trim().to_owned();
+    let accept = |link: &str| {
+        let (origin, token) = link.split_once("/#invite=").unwrap();
+        let headers = format!("-H 'Origin: {origin}' -H 'X-Real-IP: 192.0.2.9'");
+        h.sh(
+            "client",
+            &format!("curl -sk -m 9 -w %{{http_code}} {headers} -d {token} https://{host}/login/invitation"),
+        )
+        .out
+    };
+    let link = invite("alice");
+    assert!(link.starts_with(&format!("https://{host}/#")), "{link}");
+    until("the port answers", || accept(&link) == "204");
+    let address = h.ok("m1", "ui logins --format {{.Address}}");
+    assert!(h.sh("client", "ip -o addr").out.contains(&format!(" {}/", address.trim())), "{address}");
+    assert!(h.sh("client", &format!("curl -s -m 9 http://{host}")).out.contains("with https://"));
+
+    let link = invite("bob");
+    let broken = h.ctl(
+        "m1",
+        "service update -d --no-resolve-image --image demo:1 --entrypoint sleep --args 999 swarmd-ui",
+    );
+    assert!(broken.code == 0 && broken.err.contains("swarmctl service rollback swarmd-ui"), "{broken}");
+    h.ok("m1", "service rollback -d swarmd-ui");
+    until("the invitation still works", || accept(&link) == "204");
+
+    // The team's proxy connects to a node, and may not pass on the host.
+    let renamed = h.ctl("m1", "ui enable -d --port 9443 --url https://ops.example.com");
+    assert!(renamed.code == 0 && renamed.err.contains("all logins and invitations"), "{renamed}");
+    let link = invite("carol");
+    assert!(link.starts_with("https://ops.example.com/#"), "{link}");
+    until("the new origin is accepted", || accept(&link) == "204");
+    assert_eq!(h.ok("m1", "ui logins --format {{.User}}"), "carol\n");
+
+    h.ok("m1", "service rm proxy");
+    h.ok("m1", "ui enable -q --domain ops.localhost");
+    assert_eq!(h.ok("m1", "service ls --format {{.Name}}:{{.Ports}}"), "swarmd-ui:\n");
+    assert_eq!(h.ctl("m1", "ui disable").err, "");
+    h.end();
+}
+
 /// Runs the tests in these files.
 fn run_in_browser(hosts: Hosts, files: &str) {
     let name = hosts.cluster.name().to_owned();

@@ -26,6 +26,8 @@ pub struct Callback {
     pub code: String,
     /// Parameter `error`.
     pub error: String,
+    /// Parameter `error_description`.
+    pub error_description: String,
 }
 
 fn parameter(uri: &Uri, name: &str) -> String {
@@ -53,12 +55,20 @@ pub(super) async fn begin(logins: &dyn Logins, uri: &Uri) -> Result<Response, St
     Ok(with_cookie(redirect(&logins.begin_sso(&secret).await?)?, PENDING, &value, PENDING_LIFETIME))
 }
 
-pub(super) async fn finish(logins: &dyn Logins, uri: &Uri, headers: &HeaderMap) -> Result<Response, Status> {
+pub(super) async fn finish(
+    logins: &dyn Logins,
+    uri: &Uri,
+    headers: &HeaderMap,
+    visitor: &Visitor,
+) -> Result<Response, Status> {
     let (secret, path) = cookie(headers, PENDING).and_then(|value| value.split_once('.')).unwrap_or_default();
-    let [state, code, error] = ["state", "code", "error"].map(|name| parameter(uri, name));
-    let visitor = Visitor::of(headers);
+    let [state, code, error, error_description] =
+        ["state", "code", "error", "error_description"].map(|name| parameter(uri, name));
     let login = logins
-        .finish_sso(Callback { secret: secret.to_owned(), state, code, error }, visitor.address)
+        .finish_sso(
+            Callback { secret: secret.to_owned(), state, code, error, error_description },
+            visitor.address,
+        )
         .await?;
     let path = hex::decode(path).ok().and_then(|path| String::from_utf8(path).ok()).unwrap_or_default();
     // With the host, a path such as `//other.example` stays on this site.

@@ -44,8 +44,12 @@ impl Logins for Managers {
         }))
     }
 
-    fn log_out<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<(), Status>> {
-        Box::pin(std::future::ready(Ok(())))
+    fn log_out<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(std::future::ready(if token == "early" {
+            Err(Status::unavailable("no leader"))
+        } else {
+            Ok(())
+        }))
     }
 }
 
@@ -78,8 +82,12 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
+        Site::with(None)
+    }
+
+    fn with(own_host: Option<String>) -> Site {
         let (end, ended) = watch::channel(());
-        let audience = Audience::Team(Team::new(Managers { ended }));
+        let audience = Audience::Team(Team::new(Managers { ended }, own_host));
         let server =
             Arc::new(Server { audience, directory: None, tls: None, processes: Processes::default() });
         Site { server, end, tasks: JoinSet::new() }
@@ -88,7 +96,7 @@ impl Site {
     /// Returns the whole response to a request with these further lines in its head.
     async fn request(&mut self, line: &str, headers: &str, body: &str) -> String {
         let (mut ours, theirs) = tokio::io::duplex(1 << 20);
-        self.tasks.spawn(request::serve(Arc::clone(&self.server), theirs));
+        self.tasks.spawn(request::serve(Arc::clone(&self.server), theirs, Some([192, 0, 2, 1].into())));
         let length = body.len();
         let head = format!(
             "{line} HTTP/1.1\nHost: ops.example\nConnection: close\nContent-Length: {length}\n{headers}\n"
@@ -240,4 +248,26 @@ async fn single_sign_on_returns_to_a_screen_of_this_site() {
         assert_eq!(header(&finished, "location: "), format!("https://ops.example{expected}"));
         assert_eq!(header(&finished, "set-cookie: __Host-swarmd="), "from-0.0.0.0");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_a_port_of_its_own_no_header_names_the_client() {
+    let mut site = Site::with(Some("public.example".into()));
+    for (origin, is_accepted) in
+        [("public.example", true), ("ops.example", true), ("public.example:8444", false)]
+    {
+        let headers = format!("Origin: https://{origin}\nX-Real-IP: 198.51.100.7\n");
+        let response = site.request("POST /login/invitation", &headers, "valid").await;
+        assert_eq!(response.contains("__Host-swarmd=from-192.0.2.1;"), is_accepted, "{response}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_removes_the_cookie_without_a_quorum() {
+    let response =
+        Site::new().request("POST /login/end", &format!("{OWN}Cookie: __Host-swarmd=early\n"), "").await;
+    assert!(
+        response.contains("__Host-swarmd=; Max-Age=0") && response.contains("not responding"),
+        "{response}"
+    );
 }

@@ -1,15 +1,17 @@
 //! `swarmctl ui enable` and `ui disable`: create and remove the service of the web interface.
 
+use std::sync::Arc;
+
 use clap::Parser;
 use swarm_identity::server_certificate::self_signed;
 use swarm_proto::v1::{self, cluster_change::Change};
 use swarm_types::data::DataSpec;
 use swarm_types::domain::Domain;
 use swarm_types::meta::Annotations;
+use swarm_types::network::port_source::PortSources;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::web::{IMAGE, PROGRAM, SERVICE};
+use swarm_types::web::{self, ARGUMENTS, IMAGE, PORT, PROGRAM, SECRET, SERVICE, URL_FLAG};
 
-use super::serve::{PORT, SECRET};
 use crate::client::Client;
 use crate::command::{domain, service};
 use crate::error::{Failure, Outcome};
@@ -23,20 +25,65 @@ use crate::{level, output};
                         \n\
                         Examples:\n\
                         \x20 swarmctl ui enable --domain ops.example.com\n\
-                        \x20 swarmctl ui enable --domain ops.example.com,from=203.0.113.0/24"
+                        \x20 swarmctl ui enable --domain ops.example.com,from=203.0.113.0/24\n\
+                        \x20 swarmctl ui enable --port 9443\n\
+                        \x20 swarmctl ui enable --port 9443 --url https://ops.example.com"
 )]
 pub(crate) struct Args {
-    /// Host name of the interface, with options as in `service create`, such as from=SUBNET
-    #[arg(long, value_name = "NAME[,OPTION…]", value_parser = parse_domain)]
-    domain: Box<Domain>,
+    /// Host name of the interface, with options as in `service create`, such as from=SUBNET. Needs the ports 80 and 443
+    #[arg(long, value_name = "NAME[,OPTION…]", value_parser = parse_domain, required_unless_present = "port")]
+    domain: Option<Box<Domain>>,
+    /// Serve HTTPS on this port of every node instead, with a self-signed certificate
+    #[arg(long, value_name = "PORT[,from=SUBNET…]", value_parser = parse_port, conflicts_with = "domain")]
+    port: Option<OwnPort>,
+    /// With --port: the address in links, such as that of your own proxy [default: the former one, or a manager's]
+    #[arg(long, value_name = "URL", value_parser = parse_url, requires = "port", conflicts_with = "domain")]
+    url: Option<String>,
     #[command(flatten)]
     wait: WaitFlags,
+}
+
+/// The value of `--port`.
+#[derive(Debug, Clone)]
+struct OwnPort {
+    number: u16,
+    /// The same for `--publish`.
+    published: String,
+}
+
+/// How browsers reach the interface.
+enum Entrance<'a> {
+    Domain(&'a Domain),
+    Port { port: &'a OwnPort, host: String },
+}
+
+fn parse_port(text: &str) -> Result<OwnPort, String> {
+    let (number, sources) = text.split_at(text.find(',').unwrap_or(text.len()));
+    let number = number.parse().ok().filter(|number| *number > 0);
+    let number = number.ok_or("expected a port from 1 to 65535, such as 9443")?;
+    let port = OwnPort { number, published: format!("{number}:{PORT}{sources}") };
+    spec(&Entrance::Port { port: &port, host: "localhost".into() })?;
+    Ok(port)
+}
+
+/// Returns the host of a URL as browsers write it in an origin.
+pub(super) fn parse_url(text: &str) -> Result<String, String> {
+    let lower = text.trim().to_ascii_lowercase();
+    let host = lower.strip_prefix("https://").unwrap_or(&lower).trim_end_matches('/');
+    let name = web::without_port(host);
+    let is_ipv6 =
+        name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().ok());
+    let is_name = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+    if !is_name && is_ipv6.is_none() {
+        return Err("expected https://NAME or https://NAME:PORT, without a path".into());
+    }
+    Ok(host.strip_suffix(":443").unwrap_or(host).to_owned())
 }
 
 fn parse_domain(text: &str) -> Result<Box<Domain>, String> {
     let mut domain = text.parse::<Domain>().map_err(|e| e.to_string())?;
     if domain.name.starts_with('*') || !domain.path.is_empty() || domain.port != 0 {
-        return Err("the interface needs a host name of its own, without a wildcard, path or port".into());
+        return Err("the interface needs a host name of its own, without a wildcard, path or port: for a port, use --port".into());
     }
     let rules = &mut domain.rules;
     if !(rules.redirect.is_empty()
@@ -53,20 +100,45 @@ fn parse_domain(text: &str) -> Result<Box<Domain>, String> {
 
 pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     check_admin(client).await?;
-    check_managers(client).await?;
+    let managers = managers(client, if args.port.is_some() { web::PORT_LEVEL } else { web::LEVEL }).await?;
     let before = present(client).await?;
-    match &before {
-        Some(before) => change_domain(client, before, &args.domain).await?,
-        None => create(client, &args.domain).await?,
+    let entrance = match (&args.port, &args.domain) {
+        (Some(port), _) => {
+            let host = args.url.clone().or_else(|| default_host(before.as_ref(), &managers, port.number));
+            Entrance::Port {
+                port,
+                host: host
+                    .ok_or_else(|| Failure::Usage("give the address of the interface with --url".into()))?,
+            }
+        }
+        (None, Some(domain)) => Entrance::Domain(domain),
+        (None, None) => return Err(Failure::Usage("give --domain or --port".into())),
+    };
+    let has_port = |service: &Service| web::own_host(&service.spec.task.container).is_some();
+    // The proxies must pin the key of a domain, and that of a port may have been replaced.
+    let kept = before.as_ref().filter(|before| has_port(before) == args.port.is_some());
+    match (kept, &entrance) {
+        (Some(kept), Entrance::Domain(domain)) => change_domain(client, kept, domain).await?,
+        (Some(_), Entrance::Port { .. }) => change_port(client, &entrance).await?,
+        (None, _) => create(client, &entrance, before.as_ref()).await?,
     }
     let wait = Wait {
-        is_new: before.is_none(),
-        before: before.and_then(|service| service.update_status),
+        is_new: kept.is_none(),
+        before: kept.and_then(|service| service.update_status.clone()),
         ..Wait::default()
     };
     progress::follow(client, SERVICE, &args.wait, wait).await?;
-    if !args.wait.detach {
-        domain::served::wait(client, &[SERVICE.to_owned()].into(), &[], args.wait.quiet).await;
+    match &entrance {
+        Entrance::Domain(_) if !args.wait.detach => {
+            domain::served::wait(client, &[SERVICE.to_owned()].into(), &[], args.wait.quiet).await;
+        }
+        Entrance::Port { port, host } if !args.wait.quiet => {
+            output::note(&format!(
+                "Every node serves HTTPS on port {}. The address in links is https://{host}",
+                port.number
+            ));
+        }
+        Entrance::Domain(_) | Entrance::Port { .. } => {}
     }
     if !args.wait.quiet {
         output::note("To let someone in, run: swarmctl ui invite NAME --role ROLE");
@@ -80,21 +152,37 @@ async fn check_admin(client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Fails unless all managers can run the service. It is no stored setting that they would check.
-async fn check_managers(client: &Client) -> Outcome {
+/// Returns the managers. Fails unless all have this level: the service is no stored setting that they would check.
+pub(super) async fn managers(client: &Client, level: u32) -> Outcome<Vec<v1::Node>> {
     let nodes = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
-    let mut managers =
-        nodes.into_iter().filter(|entry| entry.manager.is_some()).filter_map(|entry| entry.node?.description);
-    match managers.find(|one| !one.engine_version.is_empty() && one.container_level < swarm_types::web::LEVEL)
+    let managers = Vec::from_iter(
+        nodes.into_iter().filter(|entry| entry.manager.is_some()).filter_map(|entry| entry.node),
+    );
+    let mut descriptions = managers.iter().filter_map(|node| node.description.as_ref());
+    if let Some(old) = descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < level)
     {
-        Some(old) => Err(Failure::Refused(format!(
-            "manager {} runs swarmd {}, which cannot serve the web interface: {}",
+        return Err(Failure::Refused(format!(
+            "manager {} runs swarmd {}, which cannot serve the web interface with these settings: {}",
             old.hostname,
             old.engine_version,
             level::UPGRADE_MANAGERS
-        ))),
-        None => Ok(()),
+        )));
     }
+    Ok(managers)
+}
+
+/// Keeps the former name, because another one would end all logins. That of a proxy also keeps its port.
+fn default_host(before: Option<&Service>, managers: &[v1::Node], port: u16) -> Option<String> {
+    let with_port = |name: &str| parse_url(&format!("{name}:{port}")).ok();
+    if let Some(spec) = before.map(|service| &service.spec)
+        && let Some(host) = web::own_host(&spec.task.container)
+    {
+        let is_direct = spec.endpoint.ports.iter().any(|old| host.ends_with(&format!(":{}", old.published)));
+        return if is_direct { with_port(web::without_port(host)) } else { Some(host.to_owned()) };
+    }
+    let addresses =
+        managers.iter().filter_map(|node| node.status.as_ref()?.addr.parse::<std::net::IpAddr>().ok());
+    parse_url(&std::net::SocketAddr::new(addresses.min()?, port).to_string()).ok()
 }
 
 /// Returns the service; none while the interface is disabled.
@@ -102,7 +190,7 @@ async fn present(client: &Client) -> Outcome<Option<Service>> {
     let named = service::list(client).await?.into_iter().find(|one| one.spec.annotations.name == SERVICE);
     match named {
         Some(other) if !other.spec.task.container.is_web_interface() => Err(Failure::Refused(format!(
-            "the service {SERVICE} does not run the web interface, which needs that name: remove it first"
+            "the service {SERVICE} does not run the web interface, which needs that name: roll it back, or remove it"
         ))),
         named => Ok(named),
     }
@@ -122,14 +210,23 @@ async fn change_domain(client: &Client, before: &Service, domain: &Domain) -> Ou
         Ok(())
     };
     service::change(client, SERVICE, service::Change::Edit(&edit)).await?;
-    if before.spec.domains.iter().any(|old| old.name != domain.name) {
-        output::warnings(&["all logins and invitations have ended with the former name".to_owned()]);
-    }
     Ok(())
 }
 
-/// Creates the service with a key of its own for the proxies, because the ingress network would carry the cookies in clear.
-async fn create(client: &Client, domain: &Domain) -> Outcome {
+/// Keeps all other settings, such as the network of a proxy.
+async fn change_port(client: &Client, entrance: &Entrance<'_>) -> Outcome {
+    let new = spec(entrance).map_err(Failure::Refused)?;
+    let edit = |spec: &mut ServiceSpec| {
+        spec.endpoint.ports.clone_from(&new.endpoint.ports);
+        PortSources::from_labels(&new.annotations.labels)?.store(spec);
+        Arc::make_mut(&mut spec.task).container.args.clone_from(&new.task.container.args);
+        Ok(())
+    };
+    service::change(client, SERVICE, service::Change::Edit(&edit)).await.map(drop)
+}
+
+/// Creates the service with a key of its own, because the ingress network would carry the cookies in clear.
+async fn create(client: &Client, entrance: &Entrance<'_>, replaced: Option<&Service>) -> Outcome {
     let (pem, fingerprint) =
         self_signed(SERVICE).map_err(|e| Failure::Refused(format!("create a key: {e}")))?;
     let secret = DataSpec {
@@ -137,9 +234,16 @@ async fn create(client: &Client, domain: &Domain) -> Outcome {
         content: pem.into_bytes().into(),
         is_template: false,
     };
-    let spec =
-        spec(&format!("{},task-tls=sha256:{fingerprint}", domain.with_rules())).map_err(Failure::Refused)?;
-    let mut changes = remove_secret(client).await?;
+    let spec = match entrance {
+        Entrance::Domain(domain) => {
+            let pinned = format!("{},task-tls=sha256:{fingerprint}", domain.with_rules()).parse::<Domain>();
+            pinned.map_err(|e| e.to_string()).and_then(|pinned| spec(&Entrance::Domain(&pinned)))
+        }
+        Entrance::Port { .. } => spec(entrance),
+    };
+    let spec = spec.map_err(Failure::Refused)?;
+    let mut changes = Vec::from_iter(replaced.map(remove_service));
+    changes.extend(remove_secret(client).await?);
     changes.extend([
         Change::CreateData(v1::CreateDataRequest {
             kind: v1::DataKind::Secret.into(),
@@ -150,7 +254,11 @@ async fn create(client: &Client, domain: &Domain) -> Outcome {
     apply(client, changes).await
 }
 
-fn spec(domain: &str) -> Result<ServiceSpec, String> {
+fn remove_service(service: &Service) -> Change {
+    Change::RemoveService(v1::RemoveServiceRequest { reference: service.id.to_string() })
+}
+
+fn spec(entrance: &Entrance<'_>) -> Result<ServiceSpec, String> {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
@@ -160,9 +268,15 @@ fn spec(domain: &str) -> Result<ServiceSpec, String> {
     let words = format!(
         "create --mode global --constraint node.role==manager --user 65534:65534 --cap-drop ALL --read-only \
          --security-opt no-new-privileges --security-opt label=disable --mount type=tmpfs,target=/tmp --limit-memory 2g \
-         --restart-delay 1s --stop-grace-period 1m --secret {SECRET} --entrypoint {PROGRAM} --domain"
+         --restart-delay 1s --stop-grace-period 1m --secret {SECRET} --entrypoint {PROGRAM}"
     );
-    let words = words.split(' ').chain([domain, IMAGE, "ui", "serve"]);
+    let (flag, url) = match entrance {
+        Entrance::Domain(domain) => (format!("--domain={}", domain.with_rules()), None),
+        Entrance::Port { port, host } => {
+            (format!("--publish={}", port.published), Some(format!("{URL_FLAG}{host}")))
+        }
+    };
+    let words = words.split(' ').chain([flag.as_str(), IMAGE]).chain(ARGUMENTS).chain(url.as_deref());
     let line = Line::try_parse_from(words).map_err(|e| e.to_string())?;
     line.flags.spec(SERVICE, &[], &|_| None, &|name| Err(name.to_owned()))
 }
@@ -191,8 +305,7 @@ pub(super) async fn disable(client: &Client) -> Outcome {
         output::line("The web interface is not enabled.");
         return Ok(());
     };
-    let mut changes =
-        vec![Change::RemoveService(v1::RemoveServiceRequest { reference: service.id.to_string() })];
+    let mut changes = vec![remove_service(&service)];
     changes.extend(remove_secret(client).await?);
     apply(client, changes).await?;
     output::line("The web interface is disabled, and all logins and invitations have ended.");
@@ -209,12 +322,32 @@ mod tests {
             assert!(parse_domain(text).is_err(), "{text}");
         }
         let domain = parse_domain("HTTPS://Ops.Example.com/,from=192.0.2.0/24").unwrap();
-        let spec = spec(&domain.with_rules()).unwrap();
+        let spec = spec(&Entrance::Domain(&domain)).unwrap();
         assert_eq!(spec.domains, [*domain]);
         assert_eq!(
             (spec.domains[0].name.as_str(), spec.domains[0].rules.sources.len()),
             ("ops.example.com", 1)
         );
         assert!(spec.task.container.is_web_interface() && !spec.task.container.needs_privileges());
+    }
+
+    #[test]
+    fn a_port_has_its_sources_and_an_address_that_is_kept() {
+        for text in ["http://a.example", "https://a.example/ui", "a.example:x", "https://", "user@a.example"]
+        {
+            assert!(parse_url(text).is_err(), "{text}");
+        }
+        assert!(parse_port("0").is_err() && parse_port("9443,from=x").is_err());
+        let port = parse_port("9443,from=192.0.2.0/24").unwrap();
+        for (url, next) in [
+            ("HTTPS://Ops.example:443/", "ops.example"),
+            ("ops.example:9443", "ops.example:9444"),
+            ("https://[2001:db8::1]:9443", "[2001:db8::1]:9444"),
+        ] {
+            let spec = spec(&Entrance::Port { port: &port, host: parse_url(url).unwrap() }).unwrap();
+            let sources = PortSources::from_labels(&spec.annotations.labels).unwrap();
+            assert_eq!(sources.get(&spec.endpoint.ports[0]).unwrap().len(), 1);
+            assert_eq!(default_host(Some(&Service { spec, ..Service::default() }), &[], 9444).unwrap(), next);
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_identity::server_certificate::ServerCertificate;
+use swarm_types::web::{PORT, SECRET};
 use swarm_web::Server;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,16 +17,19 @@ use crate::error::{Failure, Outcome};
 use crate::output;
 use managers::Managers;
 
-/// Port in the container.
-pub(super) const PORT: u16 = 8443;
-/// Name of the secret with the certificate and key that the proxies expect.
-pub(super) const SECRET: &str = "swarmd-ui-key";
 /// Time between two checks of the manager.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time for which the manager may be silent before its browsers are sent to another one.
 const SILENCE: Duration = Duration::from_secs(5);
 
-pub(super) async fn run() -> Outcome {
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Address of an interface with a port of its own
+    #[arg(long, value_name = "URL", value_parser = super::enable::parse_url)]
+    url: Option<String>,
+}
+
+pub(super) async fn run(args: Args) -> Outcome {
     let path = Path::new("/run/secrets").join(SECRET);
     let pem = std::fs::read(&path).map_err(|e| {
         Failure::Refused(format!(
@@ -36,8 +40,8 @@ pub(super) async fn run() -> Outcome {
     let key =
         ServerCertificate::from_pem(&pem).map_err(|e| Failure::Refused(format!("use {SECRET}: {e}")))?;
     let managers = Managers::new()?;
-    let server =
-        Server::for_team(managers.clone(), key.chain, key.key).map_err(|e| Failure::io("set up TLS", &e))?;
+    let server = Server::for_team(managers.clone(), key.chain, key.key, args.url)
+        .map_err(|e| Failure::io("set up TLS", &e))?;
     let mut terminate = signal(SignalKind::terminate()).map_err(|e| Failure::io("listen for SIGTERM", &e))?;
     let result = tokio::select! {
         result = serve(&server, &managers) => result,

@@ -34,6 +34,8 @@ pub(super) enum SsoCommand {
 #[command(
     arg_required_else_help = true,
     after_help = "Register https://DOMAIN/login/callback as the redirect URI. Omitted settings are kept, unless the issuer changes.\n\
+                  An email= rule needs a verified address. With Google, a rule for a domain also needs the claim hd, which private\n\
+                  accounts lack.\n\
                   \n\
                   Example:\n\
                   \x20 swarmctl ui sso set --issuer https://id.example.com --client-id swarmd --client-secret-file secret.txt \\\n\
@@ -58,6 +60,12 @@ pub(super) struct SetArgs {
     /// Scope to request in addition to openid, email and profile; may be repeated
     #[arg(long, value_name = "SCOPE")]
     scope: Vec<String>,
+    /// Do not request the scope `groups`, even if the provider lists it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    no_groups_scope: Option<bool>,
+    /// Treat all email addresses as verified. Only for a provider whose users cannot choose their address
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    trust_email: Option<bool>,
     /// CA certificate of the provider, if it is not publicly trusted
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -114,11 +122,17 @@ fn provider(args: SetArgs) -> Outcome<Provider> {
         scopes: args.scope.iter().flat_map(|scopes| scopes.split_whitespace()).map(Into::into).collect(),
         groups_claim: trimmed(args.groups_claim),
         rules: args.rule,
+        trust_email: args.trust_email,
+        no_groups_scope: args.no_groups_scope,
     })
 }
 
 async fn set(client: &Client, provider: Option<Provider>) -> Outcome {
     let request = v1::SetSsoRequest { provider: provider.as_ref().map(Into::into) };
+    // An older leader would ignore these options.
+    if request.provider.as_ref().is_some_and(|sent| sent.trust_email() || sent.no_groups_scope()) {
+        super::enable::managers(client, swarm_types::web::sso::OPTIONS_LEVEL).await?;
+    }
     let ended = client.web_admin().set_sso(request).await?.into_inner().ended_logins;
     if ended > 0 {
         output::note(&format!("Logins that have ended with the former settings: {ended}"));
@@ -136,6 +150,8 @@ async fn show(client: &Client, is_json: bool) -> Outcome {
             "RedirectURI": answer.redirect_uri,
             "Scopes": provider.scopes,
             "GroupsClaim": provider.groups_claim,
+            "NoGroupsScope": provider.no_groups_scope(),
+            "TrustEmail": provider.trust_email(),
             "Rules": provider.rules,
             "Blocked": answer.blocked,
         });
@@ -147,12 +163,17 @@ async fn show(client: &Client, is_json: bool) -> Outcome {
         return Ok(());
     }
     let disabled = "none until `swarmctl ui enable`".to_owned();
+    let options =
+        [("--no-groups-scope", provider.no_groups_scope()), ("--trust-email", provider.trust_email())];
+    let options =
+        options.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()).collect();
     for (label, values) in [
         ("Issuer:", vec![provider.issuer]),
         ("Client ID:", vec![provider.client_id]),
         ("Redirect URI:", vec![if answer.redirect_uri.is_empty() { disabled } else { answer.redirect_uri }]),
         ("Extra scopes:", provider.scopes),
         ("Groups claim:", vec![provider.groups_claim]),
+        ("Options:", options),
         ("Rules:", provider.rules),
         ("Blocked:", answer.blocked),
     ] {

@@ -78,6 +78,11 @@ pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
     });
     match own.chain(others).find(|(port, _)| is_port_of_domains(port)) {
         None => Ok(()),
+        Some((port, name)) if spec.task.container.is_web_interface() => denied(format!(
+            "service {name} publishes port {}, which a domain needs: give the interface a port of its own with `swarmctl ui enable \
+             --port 9443`",
+            port.published
+        )),
         Some((port, name)) if *name == spec.annotations.name && view.service(id).is_none() => {
             denied(format!(
                 "port {} is shared by the domains of all services: do not publish it, the domain reaches \

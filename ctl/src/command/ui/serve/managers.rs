@@ -24,7 +24,7 @@ use crate::own_certificate;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
-/// Interval between checks of a tab's login. A failed check only closes the tab: the manager ends its calls automatically.
+/// Interval between checks of a tab's login. A failed check closes the tab. Its commands continue unless the login was revoked.
 const PERIOD: Duration = Duration::from_secs(3);
 const CONTEXT: &str = "login";
 
@@ -81,8 +81,15 @@ impl Logins for Managers {
     }
 
     fn finish_sso(&self, callback: Callback, address: IpAddr) -> BoxFuture<'_, Result<NewLogin, Status>> {
-        let Callback { secret, state, code, error } = callback;
-        let request = v1::FinishSsoRequest { secret, state, code, error, address: address.to_string() };
+        let Callback { secret, state, code, error, error_description } = callback;
+        let request = v1::FinishSsoRequest {
+            secret,
+            state,
+            code,
+            error,
+            error_description,
+            address: address.to_string(),
+        };
         Box::pin(async { self.api().finish_sso(request).await.map(new_login) })
     }
 
@@ -155,7 +162,7 @@ impl Cluster for Certified {
                         answer.root_cert_pem != self.roots || self.issued.elapsed() >= RENEWED_AFTER
                     }
                     Err(status) if status.code() == Code::Unauthenticated => return Err(status),
-                    // The manager refuses the calls of a login that has ended, whatever this server knows.
+                    // The manager refuses the calls of a revoked login, whatever this server knows.
                     Err(_) => false,
                 };
                 if is_due {
