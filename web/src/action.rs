@@ -71,7 +71,7 @@ pub const ACTIONS: &[Action] = &[
     action("service run", "RunService", &[]),
     removal("service rm", "RemoveService"),
     Action {
-        fixed_flags: &["--isolated", "--compose-file=-"],
+        fixed_flags: &["--upload", "--compose-file=-"],
         ..action("stack deploy", "Apply", &["--if-version=", "--prune", "--resolve-image="])
     },
     action("stack rollback", "Apply", &[]),
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(checked(&request("secret create /etc/passwd")).unwrap(), "secret create -- /etc/passwd -");
         assert_eq!(
             checked(&request("stack deploy --prune shop")).unwrap(),
-            "stack deploy --prune --isolated --compose-file=- -- shop"
+            "stack deploy --prune --upload --compose-file=- -- shop"
         );
     }
 

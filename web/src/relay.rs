@@ -33,13 +33,13 @@ const RUN: &str = "swarmctl/Run";
 const READS: [(&str, &[&str]); 6] = [
     ("swarmctl/Audit", &["events", "--audit", "--format=json", "--since={}"]),
     ("swarmctl/Check", &["check", "--format=json"]),
-    ("swarmctl/CheckStack", &["stack", "config", "--isolated", "--compose-file=-", "--services"]),
+    ("swarmctl/CheckStack", &["stack", "config", "--upload", "--compose-file=-", "--services"]),
     ("swarmctl/Export", &["stack", "export", "--format=json", "--", "{}"]),
     ("swarmctl/Schedules", &["schedule", "ls", "--format=json"]),
     ("swarmctl/VolumeHistory", &["volume", "history", "--format=json", "--", "{}"]),
 ];
 
-/// Most bytes of a command's standard input: the size of a stack file.
+/// Most bytes of a command's standard input: a stack file with the files that it names.
 pub(crate) const MOST_INPUT_BYTES: usize = 4 << 20;
 /// Most bytes of a response that the page has not yet processed, so that a flood of logs cannot delay other calls.
 pub(crate) const WINDOW: usize = 256 << 10;

@@ -17,12 +17,13 @@ import { Service } from "./screens/service/service";
 import { Services } from "./screens/services";
 import { NewStack } from "./screens/stack/file";
 import { Stack } from "./screens/stack/stack";
+import { Stacks } from "./screens/stacks";
 import { problems } from "./state/problems";
 import { freshness, objects } from "./state/store";
 
 const SHORTCUTS = [
   ["Ctrl-K", "find"],
-  ["1–5", "screens"],
+  ["1–6", "screens"],
   ["j k", "move"],
   ["/", "filter"],
   ["l", "logs"],
@@ -39,9 +40,9 @@ function segments(path: string): string[] {
 
 export function App() {
   const [screen = "", name, tab] = segments(url.value.pathname);
-  const { title = "swarmd", user = "", stacks = [] } = session.value ?? {};
+  const { title = "swarmd", user = "", rights = "", stacks = [] } = session.value ?? {};
   const count = problems.value.length;
-  const current = screen === "stacks" ? "/services" : `/${screen}`;
+  const current = `/${screen}`;
   const label = name ?? SCREENS.find(({ path }) => path === current)?.label ?? "Not found";
   useEffect(() => {
     document.title = `${count > 0 ? `(${count}) ` : ""}${label} · ${title}`;
@@ -62,10 +63,13 @@ export function App() {
             </a>
           ))}
         </nav>
-        <button class="find" onClick={() => (isPaletteOpen.value = true)}>
+        <button class="plain find" onClick={() => (isPaletteOpen.value = true)}>
           Search
         </button>
-        <span class="user">{stacks.length > 0 ? `${user} · ${stacks.join(", ")}` : user}</span>
+        <span class="user">
+          {user && [user, rights.split(",")[0], stacks.join(", ")].filter(Boolean).join(" · ")}
+        </span>
+        {isTeam && <LogOut />}
         <span class={`status ${isOutdated ? "off" : ""}`}>{status}</span>
       </header>
       {isOutdated && <Banner />}
@@ -86,7 +90,6 @@ export function App() {
             </span>
           ))}
         </span>
-        {isTeam && <LogOut />}
         <a href="/assets/licenses.txt" target="_blank">
           Licenses
         </a>
@@ -99,8 +102,9 @@ function Screen({ screen, name, tab = "" }: { screen: string; name?: string; tab
   if (screen === "") return <Now />;
   if (screen === "services")
     return name === undefined ? <Services /> : <Service key={name} name={name} tab={tab} />;
+  if (screen === "stacks" && name !== undefined) return <Stack key={name} name={name} tab={tab} />;
   if (screen === "stacks")
-    return name === undefined ? <NewStack /> : <Stack key={name} name={name} tab={tab} />;
+    return ["new", "from"].some((key) => url.value.searchParams.has(key)) ? <NewStack /> : <Stacks />;
   if (screen === "nodes") return name === undefined ? <Nodes /> : <Node reference={name} />;
   if (screen === "data") return <Data />;
   if (screen === "activity") return <Activity />;

@@ -4,9 +4,10 @@ import { signal } from "@preact/signals";
 
 export const SCREENS = [
   { path: "/", label: "Now" },
+  { path: "/stacks", label: "Stacks" },
   { path: "/services", label: "Services" },
   { path: "/nodes", label: "Nodes" },
-  { path: "/data", label: "Data" },
+  { path: "/data", label: "Resources" },
   { path: "/activity", label: "Activity" },
 ];
 

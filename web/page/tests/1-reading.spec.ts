@@ -67,7 +67,7 @@ test("markup in logs, labels and variables stays text", async ({ page, ui }) => 
 test("the keyboard leads to the logs, which follow and are searched", async ({ page, ui }) => {
   await page.goto(await ui.link());
   await expect(row(page, "echo")).toBeVisible();
-  await page.keyboard.press("2");
+  await page.keyboard.press("3");
   await expect(heading(page)).toHaveText("5 services");
   await page.keyboard.type("/ECHO");
   await expect(heading(page)).toHaveText("1 of 5 services");
@@ -136,6 +136,8 @@ test("planted faults are shown with their causes and remedies", async ({ page, u
   await expect(problem(page, "shop_reports")).toContainText("swarmctl service update --reserve-memory");
   await expect(problem(page, "mailer")).toContainText("non-zero exit (3)");
   await expect(problem(page, "mailer")).toContainText("SMTP_HOST is not set");
+  await expect(problem(page, "mailer")).toContainText("termination of task mailer.1");
+  await expect(problem(page, "mailer")).not.toContainText(/\w{25}|`/, { useInnerText: true });
   await expect(problem(page, "blog")).toContainText(
     "8080 of blog.1, where nothing listens; it listens on 80",
   );
@@ -152,6 +154,8 @@ test("no screen is wider than a phone", async ({ page, ui }) => {
   await page.setViewportSize({ width: 360, height: 740 });
   const screens = { "/": ".problem", "/services": "a.row", "/nodes": ".meter", "/services/mailer": "canvas" };
   const tabs = {
+    "/stacks": "a.row",
+    "/stacks?new": ".cm-editor",
     "/nodes/m1": ".steps li",
     "/data": "td",
     "/activity": ".event",
@@ -175,11 +179,11 @@ test("the user of a stack sees only that stack", async ({ page }) => {
   const ui = Ui.of("bob", "--role viewer --stack shop");
   try {
     await page.goto(await ui.link());
-    await expect(page.getByRole("banner")).toContainText("bob · shop");
+    await expect(page.getByRole("banner")).toContainText("bob · viewer · shop");
     await expect(page.locator("a.row .name")).toHaveText(["reports", "web"]);
     await expect(problem(page, "shop_reports")).toContainText("insufficient memory");
     await expect(page.getByRole("complementary", { name: "Changes" })).toContainText("replicas 3 → 2");
-    await page.keyboard.press("3");
+    await page.keyboard.press("4");
     await expect(page.getByRole("link", { name: "shop_web" }).first()).toBeVisible();
     await page.goto(await ui.link("/services/mailer/logs"));
     await expect(page.locator("main")).toContainText("There is no service mailer");

@@ -79,7 +79,7 @@ test("a service that has recovered from a crash or a failed update is healthy", 
   swarmctl(
     "service update -d --no-resolve-image --update-monitor 1m --image demo:2 --entrypoint /missing cart",
   );
-  await expect(problem(page, "cart")).toContainText("update paused");
+  await expect(problem(page, "cart")).toContainText("Update paused");
   await expect(header).toContainText("demo:1instead of demo:2");
   await screenshots(page, "paused");
   swarmctl("service rollback cart");
@@ -101,6 +101,8 @@ test("the preview of a rollback after a rotation shows that the old secret retur
   await button(page, "Roll back").click();
   const changes = sheet(page).getByRole("region", { name: "Changes of service login" });
   await expect(changes).toContainText("secrets.password version 2 → version 1");
+  await expect(sheet(page).locator(".command")).toBeHidden();
+  await sheet(page).getByText("Command", { exact: true }).click();
   await button(sheet(page), "Copy").click();
   await expect(sheet(page).getByRole("status")).toHaveText("Nothing has changed yet.");
   await screenshots(page, "rollback");
@@ -123,7 +125,7 @@ test("a job shows its runs, and the link of its stack only that stack", async ({
   swarmctl("service run workshop_report");
   await page.goto(await ui.link("/services/workshop_report"));
   await expect(page.getByRole("region", { name: "Runs" })).toContainText(
-    /next run \d+-06-01.*on requestsucceeded/,
+    /next run (Jun 1|May 31) \d\d:\d\d.*on requestsucceeded/,
   );
   await screenshots(page, "job");
   await page.goto(await ui.link("/services/shop_web"));

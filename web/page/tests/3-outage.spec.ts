@@ -15,9 +15,9 @@ test("without a quorum or a server, the page shows what is known and since when"
     await page.keyboard.press("1");
     await expect(problem(page, "Managers")).toContainText(/m2.*Remedy/);
     await screenshots(page, "outage");
-    await page.keyboard.press("4");
+    await page.keyboard.press("5");
     await expect(page.getByRole("row", { name: "orders" })).toContainText("m2");
-    await page.keyboard.press("2");
+    await page.keyboard.press("3");
   } finally {
     dev("resume", "m2");
   }

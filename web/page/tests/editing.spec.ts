@@ -1,6 +1,6 @@
 // Stacks in the editor, daily edits and logs. The stack `wiki` lasts from the first test to the last.
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { expect, type Page } from "@playwright/test";
 import { apply, button, create, heading, screenshots, sheet, swarmctl, test, Ui, variable } from "./fixtures";
 
@@ -65,8 +65,11 @@ test("a stack of the command line is edited, unless another deploy came first", 
   deploy(WIKI);
   const requests: string[] = [];
   page.on("request", (request) => requests.push(request.url()));
-  await page.goto(await ui.link("/services"));
-  await page.getByRole("link", { name: "wiki", exact: true }).click();
+  await page.goto(await ui.link());
+  await page.getByRole("link", { name: "Stacks" }).click();
+  await expect(page.locator("a.row")).toHaveText([/^wiki.*2 services.*Deploy 1 has succeeded/]);
+  await screenshots(page, "stacks");
+  await page.locator("a.row").click();
   await expect(page.locator("a.row .name")).toHaveText(["app", "cache"]);
   await expect(page.getByRole("group", { name: "Last deploy" })).toContainText("Deploy 1 has succeeded");
   await screenshots(page, "stack");
@@ -197,11 +200,59 @@ test("a service outside of stacks becomes a stack after its removal", async ({ p
   await apply(page);
   await page.keyboard.press("Escape");
   await page.getByRole("link", { name: "Services", exact: true }).click();
-  await button(page, "New stack").click();
+  await page.getByRole("link", { name: "New stack" }).click();
   await page.getByLabel("Name of the stack").fill("moved");
   await button(page, "Preview and deploy").click();
   await apply(page);
   expect(swarmctl("service inspect moved_single")).toContain("KEPT=1");
+});
+
+test("a pasted file gets its variables, its files, and a volume for its data", async ({ page, ui }) => {
+  const lines = [
+    "image: demo:${TAG:-1}",
+    "command: /start.sh",
+    "env_file: [stack.env, conf/app.env]",
+    "environment: {URL: 'db://${DB_USER}:${DB_PASSWORD}@db'}",
+    "volumes: ['./data:/data', './start.sh:/start.sh']",
+    "secrets: [key]",
+    "stop_signal: KILL",
+    `deploy: {${QUICK}}`,
+  ];
+  const directory = `${variable("SWARM_CONFIG_DIR")}/project`;
+  mkdirSync(`${directory}/conf`, { recursive: true });
+  writeFileSync(`${directory}/conf/app.env`, Buffer.from("\ufeffMODE=café\r\n", "utf16le"));
+  writeFileSync(`${directory}/key.txt`, "k3y");
+  await page.goto(await ui.link("/stacks?new"));
+  await page.getByLabel("Name of the stack").fill("forum");
+  await paste(page, `services:\n  web:\n    ${lines.join("\n    ")}\nsecrets: {key: {file: ./key.txt}}\n`);
+  const path = (name: string) => page.getByRole("group", { name, exact: true });
+  await expect(page.getByLabel("TAG")).toHaveAttribute("placeholder", "Default: 1");
+  await expect(path("stack.env")).toContainText("Missing");
+  await screenshots(page, "needs");
+
+  await page.getByLabel("Text of .env").fill("DB_USER=ann\nDB_PASSWORD=old");
+  await expect(page.getByLabel("DB_USER", { exact: true })).toHaveAttribute("placeholder", "From .env");
+  await page.getByLabel("DB_PASSWORD", { exact: true }).fill("p$a'ss");
+  await button(path("data"), "Use a volume").click();
+  const buffer = Buffer.from("#!/bin/sh\necho started >/data/log; exec sleep 1000\n");
+  await path("start.sh").getByLabel("Add the file").setInputFiles({ name: "other.sh", mimeType: "", buffer });
+  await page.getByLabel("Find them in a folder").setInputFiles(directory);
+  await expect(path("key.txt")).toContainText("1 file, 3 B");
+  await expect(problems(page)).toHaveCount(0);
+  await screenshots(page, "added");
+  await button(page, "Preview and deploy").click();
+  await expect(sheet(page)).toContainText("Volume forum_data is created");
+  await screenshots(page, "first-deploy");
+  await apply(page);
+  const script = 'echo "$URL $DB_PASSWORD $MODE" $(cat /run/secrets/key /data/log)';
+  expect(swarmctl("exec forum_web -- sh -c", script)).toBe("db://ann:p$a'ss@db p$a'ss café k3ystarted\n");
+
+  // The export needs none of them again.
+  await page.keyboard.press("Escape");
+  await page.getByRole("link", { name: "File" }).click();
+  await button(page, "Preview and deploy").click();
+  await expect(sheet(page)).toContainText("No task would start or stop");
+  swarmctl("stack rm forum");
 });
 
 test("a pasted file shows its errors at their lines, and reads nothing of the server", async ({ page }) => {
@@ -213,12 +264,12 @@ test("a pasted file shows its errors at their lines, and reads nothing of the se
     `services:\r\n  web:\r\n    image: demo:1\r\n    ${line}\r\n    stop_signal: KILL\r\n    deploy: {${QUICK}}\r\n`;
   try {
     await page.goto(await operator.link("/services"));
-    await button(page, "New stack").click();
+    await page.getByRole("link", { name: "New stack" }).click();
     await screenshots(page, "new");
     await page.getByLabel("Name of the stack").fill("notes");
     for (const [line, error] of [
-      ["env_file: /etc/passwd", "read /etc/passwd: other files are not available here"],
-      ["environment: {A: $HOME}", "variable HOME is not available here"],
+      ["env_file: /etc/passwd", "read /etc/passwd: add this file"],
+      ["environment: {A: '${HOME:?none here}'}", "none here"],
     ] as const) {
       await paste(page, file(line));
       await expect(problems(page)).toContainText([error]);
@@ -228,7 +279,8 @@ test("a pasted file shows its errors at their lines, and reads nothing of the se
       await page.keyboard.press("Escape");
     }
     await paste(page, file("hostnam: notes"));
-    await expect(problems(page)).toHaveText([/^Line 4 .*did you mean `hostname`/]);
+    await expect(problems(page)).toHaveText([/^Line 4 .*did you mean hostname/]);
+    await expect(problems(page).locator("code")).toHaveText(["hostnam", "hostname"]);
     await expect(editor(page).locator(".cm-lintRange-error")).toContainText(["hostnam"]);
     await screenshots(page, "broken");
     await button(page, "Line 4").click();

@@ -22,12 +22,15 @@ test("an invited viewer only reads, and reaches the link that was shared", async
   const link = invite("vera --role viewer");
   const other = await page.context().newPage();
   await other.goto(link);
+  await other.reload();
   await screenshots(other, "invitation");
   expect(swarmctl("ui logins --format {{.User}}:{{.Kind}}")).toBe("vera:invitation\n");
   await button(other, "Accept invitation").click();
   await isLive(page);
   await expect(heading(page)).toHaveText("blog");
-  await expect(page.locator(".bar .user")).toHaveText("vera");
+  await expect(page.locator(".bar .user")).toHaveText("vera · viewer");
+  await isLive(other);
+  expect(other.url()).toBe(`${SITE}/`);
   await expect(button(page, "Restart")).toHaveCount(0);
   expect(await send(page, "service restart blog")).toContain("needs the operator role");
   expect(await page.evaluate(() => document.cookie + JSON.stringify(localStorage))).not.toMatch(/\w{48}/);
@@ -92,9 +95,11 @@ test("a user of single sign-on gets the rights of the first matching rule", asyn
     }
     await expect(stranger.locator("body")).toContainText("no rule gives sso:una access");
     await screenshots(stranger, "refused");
+    await stranger.getByRole("link", { name: "Back to the login" }).click();
+    await expect(heading(stranger)).toHaveText("Log in to ops.example.com");
     await isLive(page);
     expect(page.url()).toBe(link);
-    await expect(page.locator(".bar .user")).toHaveText("sam@example.com · shop");
+    await expect(page.locator(".bar .user")).toHaveText("sam@example.com · operator · shop");
     expect(await send(page, "service scale shop_web=2")).toContain('{"code":0}');
     expect(await send(page, "service restart blog")).toContain("not found");
     expect(audited("sam@example.com", "replicas: 1 → 2")).toHaveLength(1);
@@ -111,11 +116,41 @@ test("a user of single sign-on gets the rights of the first matching rule", asyn
     await page.goto(`${SITE}/login/sso`);
     await isLive(page);
     expect(await send(page, "service restart blog")).toContain("needs the operator role");
+    await stranger.goto(`${SITE}/login/sso`);
+    await isLive(stranger);
+    swarmctl("ui revoke una@example.com");
+    await expect(heading(stranger)).toHaveText("Log in to ops.example.com");
     swarmctl("ui sso rm");
     await expect(page.getByText("Ask an admin for an invitation")).toBeVisible();
   } finally {
     provider.kill();
   }
+});
+
+test("the page does not break its own service, and a draft outlasts its login", async ({ visitor }) => {
+  const page = await accept(await visitor(), invite("Anna.Meier --role admin"));
+  await page.goto(`${SITE}/services/swarmd-ui`);
+  await button(page, "Change image").click();
+  await sheet(page).getByLabel("Image").fill("demo:1");
+  await expect(sheet(page).getByRole("alert")).toContainText("serves this page");
+  await screenshots(page, "own-service");
+  expect(await send(page, "service update --limit-memory 8m swarmd-ui")).toContain("serves this page");
+  expect(await send(page, "service update --detach --image demo:1 blog")).not.toContain("HOME");
+
+  await page.goto(`${SITE}/activity`);
+  await expect(page.locator(".activity")).toContainText("swarmd-ui");
+  await expect(page.locator(".activity")).not.toContainText("ui.login");
+  await page.getByLabel("Show").selectOption("logins");
+  await expect(page.locator(".activity li").first()).toContainText("user anna.meier logged in");
+  await screenshots(page, "logins");
+
+  await page.goto(`${SITE}/stacks?new`);
+  await page.getByRole("textbox", { name: "Stack file" }).fill("services: {kept: {}}");
+  swarmctl("ui revoke anna.meier");
+  await expect(page.getByText("Your edits of a new stack")).toBeVisible();
+  await screenshots(page, "draft");
+  await accept(page, invite("anna.meier --role admin").replace("/#", "/stacks?new#"));
+  await expect(page.getByRole("textbox", { name: "Stack file" })).toContainText("kept");
 });
 
 test("logins survive another CA and the loss of a manager, and end with the interface", async ({

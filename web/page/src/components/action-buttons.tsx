@@ -16,6 +16,7 @@ export function ActionButtons({
       {offered.map((action) => (
         <button
           key={action.label}
+          class={action.tone}
           title={action.title}
           disabled={!isLive.value || isDisabled}
           onClick={() => void open(action)}

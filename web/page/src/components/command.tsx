@@ -21,3 +21,16 @@ export function Command({ text }: { text: string }) {
     </div>
   );
 }
+
+/** Commands that a button runs, for those who want to see or copy them. */
+export function FoldedCommands({ lines }: { lines: string[] }) {
+  if (lines.length === 0) return null;
+  return (
+    <details class="folded">
+      <summary>{lines.length === 1 ? "Command" : "Commands"}</summary>
+      {lines.map((line, at) => (
+        <Command key={at} text={line} />
+      ))}
+    </details>
+  );
+}

@@ -7,7 +7,7 @@ import type { InputProps } from "./field";
 
 /** More than any secret or config may have. The command names the exact limit. */
 const MOST_BYTES = 1 << 20;
-const PLAIN = { autocapitalize: "off", autocomplete: "off", spellcheck: false } as const;
+export const PLAIN = { autocapitalize: "off", autocomplete: "off", spellcheck: false } as const;
 
 export function Pairs({ field: { label, isSecret }, value, isLocked, onChange }: InputProps) {
   const pairs = pairsOf(value);

@@ -7,6 +7,7 @@ import { sentence } from "../format";
 import type { Field, Option } from "../state/actions";
 import { Content, Pairs } from "./editors";
 import { Notes } from "./plan";
+import { Prose } from "./prose";
 
 export interface InputProps {
   field: Field;
@@ -106,7 +107,7 @@ function List({ field: { label, load }, value, isLocked, onChange }: InputProps)
 export function Refusal({ text }: { text: string }) {
   return (
     <p class="refusal" role="alert">
-      {sentence(text)}
+      <Prose text={sentence(text)} />
     </p>
   );
 }

@@ -14,9 +14,14 @@ import { Cells } from "./cells";
 import { toneOf } from "./problem";
 
 const MOST_SERVICES = 8;
+/** The share from which a meter has the color of a warning. */
+const FULL = 0.9;
 
 export const labelsOf = (view: NodeView) =>
   new Map(Object.entries(view.node.spec?.annotations?.labels ?? {}));
+
+/** A user of single stacks does not see the tasks of others. */
+export const noTasks = () => (session.value?.stacks.length ? "None of your tasks" : "No tasks");
 
 /** Returns the role of a node, and whatever is unusual about it. */
 export function statusOf({ node, entry, isReady }: NodeView): string {
@@ -104,7 +109,7 @@ export function NodeCard({
         </div>
       )}
       <ul class="placed">
-        {byService.length === 0 && <li class="muted">No tasks</li>}
+        {byService.length === 0 && <li class="muted">{noTasks()}</li>}
         {byService.slice(0, MOST_SERVICES).map(([name, cells]) => (
           <li key={name}>
             <a href={servicePath(name)}>{name}</a>
@@ -153,7 +158,7 @@ function Meter({ name, total, used, reserved, format }: MeterProps) {
         )}
       </span>
       <span class="track">
-        <i class="used" style={width(used)} />
+        <i class={total > 0 && (used ?? 0) >= FULL * total ? "used full" : "used"} style={width(used)} />
         <i class="reserved" style={width(reserved)} />
       </span>
     </div>

@@ -1,11 +1,12 @@
 // A dry run: its steps as a list, and its tasks as cells on their nodes.
 
 import type { Change, Note, Plan, Step } from "../connection/commands";
-import { compare, counted, groupBy, sentence, withLocalTimes, withoutDigest } from "../format";
+import { compare, counted, groupBy, sentence, withoutDigest } from "../format";
 import type { Task } from "../gen/objects_pb";
 import { nameOfNode, services, type ServiceView } from "../state/cluster";
 import { Cells } from "./cells";
 import { Differences } from "./differences";
+import { Prose } from "./prose";
 
 const MOST_STEPS = 50;
 const MOST_NODES = 12;
@@ -16,7 +17,7 @@ export function Notes({ notes }: { notes: Note[] }) {
     <>
       {notes.map(({ text, isWarning }, at) => (
         <p key={at} class={isWarning ? "note warning" : "note"}>
-          {withLocalTimes(isWarning ? `Warning: ${text}` : text)}
+          <Prose text={isWarning ? `Warning: ${text}` : text} />
         </p>
       ))}
     </>
@@ -37,6 +38,9 @@ export function Changes({ changes }: { changes: Change[] }) {
   );
 }
 
+const detailOf = (step: Step) =>
+  [step.Action === "start" && withoutDigest(step.Image), step.Reason].filter(Boolean).join(" · ");
+
 export function Steps({ plan: { steps, notes } }: { plan: Plan }) {
   return (
     <>
@@ -49,13 +53,7 @@ export function Steps({ plan: { steps, notes } }: { plan: Plan }) {
             <span>
               {step.Action} <span class="name">{step.Name}</span>
               {step.Node && ` ${step.Action === "move" ? "to" : "on"} ${step.Node}`}{" "}
-              <span class="muted">
-                {withLocalTimes(
-                  [step.Action === "start" && withoutDigest(step.Image), step.Reason]
-                    .filter(Boolean)
-                    .join(" · "),
-                )}
-              </span>
+              <span class="muted">{detailOf(step) && <Prose text={detailOf(step)} />}</span>
             </span>
           </li>
         ))}

@@ -1,11 +1,13 @@
 import { usePolled } from "../connection/polling";
-import { counted, duration, now, withLocalTimes } from "../format";
-import { ofRemedy } from "../state/actions";
+import { counted, duration, now, sentence } from "../format";
+import type { Remedy } from "../gen/control_pb";
+import { isOffered, ofRemedy } from "../state/actions";
 import { servicePath } from "../state/cluster";
 import { lastLines } from "../state/logs";
 import type { Problem } from "../state/problems";
 import { ActionButtons } from "./action-buttons";
-import { Command } from "./command";
+import { Command, FoldedCommands } from "./command";
+import { Prose } from "./prose";
 
 /** Most reasons and remedies on a card that links to the complete one. */
 const MOST_BRIEF = 2;
@@ -46,10 +48,18 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
       </h3>
       {reasons.map(({ subject, text, details }, at) => (
         <div key={at} class="reason">
-          <p>{withLocalTimes(subject && subject !== name ? `${subject}: ${text}` : text)}</p>
+          <p>
+            {subject && subject !== name ? (
+              <>
+                <span class="name">{subject}</span> <Prose text={text} />
+              </>
+            ) : (
+              <Prose text={sentence(text)} />
+            )}
+          </p>
           {details.map((detail, at) => (
             <p key={at} class="muted">
-              {withLocalTimes(detail)}
+              <Prose text={detail} />
             </p>
           ))}
         </div>
@@ -58,19 +68,7 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
       {remedies.slice(0, most).map((remedy, at) => (
         <div key={remedy.steps.join()} class="remedy">
           <span class="label">{at === 0 ? "Remedy" : "Or"}</span>
-          <div>
-            {remedy.steps.map((step, at) =>
-              remedy.commands[at]?.arguments.length ? (
-                <Command key={step} text={step} />
-              ) : (
-                <p key={step}>{step}</p>
-              ),
-            )}
-            <div class="result">
-              <span class="muted">Result: {remedy.effect}</span>
-              <ActionButtons actions={[ofRemedy(name, remedy)]} />
-            </div>
-          </div>
+          <RemedySteps subject={name} remedy={remedy} />
         </div>
       ))}
       {hidden > 0 && (
@@ -79,6 +77,30 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
         </a>
       )}
     </article>
+  );
+}
+
+/** Begins with its result. Steps that a button runs are folded away. */
+function RemedySteps({ subject, remedy }: { subject: string; remedy: Remedy }) {
+  const action = ofRemedy(subject, remedy);
+  const step = (text: string, at: number) =>
+    remedy.commands[at]?.arguments.length ? (
+      <Command key={text} text={text} />
+    ) : (
+      <p key={text}>
+        <Prose text={sentence(text)} />
+      </p>
+    );
+  return (
+    <div>
+      <div class="result">
+        <span>
+          <Prose text={sentence(remedy.effect)} />
+        </span>
+        <ActionButtons actions={[action]} />
+      </div>
+      {isOffered(action) ? <FoldedCommands lines={remedy.steps} /> : remedy.steps.map(step)}
+    </div>
   );
 }
 

@@ -1,4 +1,4 @@
-// The preview of an action: its commands and their dry runs, and after Apply the real tasks.
+// The preview of an action: what its dry runs say will happen, and after Apply the real tasks.
 
 import { useEffect, useState } from "preact/hooks";
 import {
@@ -12,11 +12,12 @@ import {
   type Words,
 } from "../connection/commands";
 import { messageOf, sleep } from "../connection/polling";
+import { LostConnection } from "../connection/socket";
 import { opened, type Action } from "../state/actions";
 import { services, summary } from "../state/cluster";
 import { undoRestore } from "../state/restore";
 import { isLive, objects } from "../state/store";
-import { Command } from "./command";
+import { FoldedCommands } from "./command";
 import { Dialog } from "./dialog";
 import { Input, Refusal } from "./field";
 import { affectedBy, Changes, Notes, Picture, Steps } from "./plan";
@@ -31,7 +32,7 @@ interface Preview {
 }
 
 interface Progress {
-  state: "running" | "done" | "failed";
+  state: "running" | "done" | "failed" | "unknown";
   steps: Step[];
   /** IDs of the tasks from before. */
   earlier: Set<string>;
@@ -128,7 +129,9 @@ function Content({ action }: { action: Action }) {
       }
       update({ state: "done" });
     } catch (error) {
-      update({ state: "failed", error: messageOf(error) });
+      update(
+        error instanceof LostConnection ? { state: "unknown" } : { state: "failed", error: messageOf(error) },
+      );
     }
   };
   return (
@@ -144,7 +147,7 @@ function Content({ action }: { action: Action }) {
           <h2 tabIndex={-1} autofocus={!fields[0] || ["list", "pairs"].includes(fields[0].type)}>
             {title}
           </h2>
-          {description && <p class="muted">{description}</p>}
+          {description && <p>{description}</p>}
           {fields.map((field, at) => (
             <Input
               key={at}
@@ -155,15 +158,12 @@ function Content({ action }: { action: Action }) {
               onChange={(value) => setTyped((all) => all.with(at, value))}
             />
           ))}
-          {commands.map((words, at) => (
-            <Command key={at} text={lineOf(words)} />
-          ))}
           {stack && (
             <p class="muted">
               The next deploy of stack {stack} may revert this, unless you change its file too.
             </p>
           )}
-          {hasDryRun && (!progress || steps.length > 0) && <h3>{progress ? "Tasks" : "Dry run"}</h3>}
+          {hasDryRun && (!progress || steps.length > 0) && <h3>{progress ? "Tasks" : "What will happen"}</h3>}
           <Changes changes={changes} />
           <Picture
             views={views}
@@ -192,6 +192,7 @@ function Content({ action }: { action: Action }) {
           ) : (
             hasDryRun && <Previews commands={commands} previews={previews} />
           )}
+          <FoldedCommands lines={commands.map(lineOf)} />
         </div>
         {name !== undefined && !progress && !isRefused && (
           <label class="loss">
@@ -237,9 +238,13 @@ function Content({ action }: { action: Action }) {
 function statusOf(progress: Progress | undefined): string {
   if (!isLive.value) return progress ? "Not live. The change may continue." : "Not live: actions are off.";
   if (!progress) return "Nothing has changed yet.";
-  return { running: "Running. It continues if you close this.", done: "Applied.", failed: "Failed." }[
-    progress.state
-  ];
+  const texts = {
+    running: "Running. It continues if you close this.",
+    done: "Applied.",
+    failed: "Failed.",
+    unknown: "The connection was lost. The change may continue: watch its tasks.",
+  };
+  return texts[progress.state];
 }
 
 function Previews({ commands, previews }: { commands: Words[]; previews?: Preview[] }) {
@@ -254,10 +259,10 @@ function Previews({ commands, previews }: { commands: Words[]; previews?: Previe
       {previews.map(({ plan, error = "" }, at) => (
         <div key={at}>
           {previews.length > 1 && (
-            <code class="muted">
-              {commands[at]?.join(" ")}
+            <p class="muted" title={commands[at]?.join(" ")}>
+              Step {at + 1}
               {at > 0 && ", if it ran alone"}
-            </code>
+            </p>
           )}
           {plan ? <Steps plan={plan} /> : <Refusal text={error} />}
         </div>

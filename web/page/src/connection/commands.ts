@@ -21,10 +21,18 @@ export interface Replaced {
 
 /** An error or a warning about a stack file. Line 0 stands for the whole file. */
 export interface FileProblem {
+  /** `-` for the stack file. */
+  file: string;
   line: number;
   column: number;
   text: string;
   isError: boolean;
+}
+
+/** The variables and paths that a stack file names. */
+export interface Needs {
+  variables: { name: string; default: string; isOptional: boolean; isSet: boolean }[];
+  paths: { path: string; isMount: boolean; isMissing: boolean }[];
 }
 
 /** A line of standard output, a message of standard error, or the end. */
@@ -36,12 +44,16 @@ interface Message {
   replaced?: Replaced;
   change?: Change;
   problem?: FileProblem;
+  needs?: Needs;
   /** A deploy has made its changes, and waits for their tasks. */
   applied?: boolean;
   code?: number;
 }
 
-const withLine = ({ line, text }: FileProblem) => (line > 0 ? `line ${line}: ${text}` : text);
+export function withLine({ file, line, text }: FileProblem): string {
+  const place = [file !== "-" && file, line > 0 && `line ${line}`].filter(Boolean).join(", ");
+  return place ? `${place}: ${text}` : text;
+}
 
 function notesOf({ note, warning, problem }: Message): Note[] {
   if (problem) return problem.isError ? [] : [{ text: withLine(problem), isWarning: true }];
@@ -134,7 +146,10 @@ async function follow(
     if (message.error !== undefined) errors.push(message.error);
     else onMessage(message);
   };
-  if (input.length > MOST_INPUT_BYTES) throw new Error("the text is larger than 4 MB");
+  if (input.length > MOST_INPUT_BYTES)
+    throw new Error(
+      "the text and its files are too large: the limit is 4 MB, of which a file takes a third more than its size",
+    );
   await call(
     { method, inputBytes: input.length },
     new TextEncoder().encode(request),
@@ -217,14 +232,18 @@ export async function readExport(name: string, abort: AbortSignal) {
   return rows[0] as { File: string; Warnings: string[]; Version: string };
 }
 
-/** Returns the errors and warnings of a stack file that show without the cluster, the errors first. */
-export async function checkStack(text: string, abort: AbortSignal): Promise<FileProblem[]> {
+/** Returns what a stack file needs, and its errors and warnings that show without the cluster, the errors first. */
+export async function checkStack(input: Uint8Array, abort: AbortSignal) {
   const problems: FileProblem[] = [];
-  const request = { method: "swarmctl/CheckStack", request: "", input: new TextEncoder().encode(text) };
-  await follow(request, ({ problem }) => problems.push(...(problem ? [problem] : [])), abort).catch(
+  let needs: Needs | undefined;
+  const receive = (message: Message) => {
+    if (message.problem) problems.push(message.problem);
+    needs ??= message.needs;
+  };
+  await follow({ method: "swarmctl/CheckStack", request: "", input }, receive, abort).catch(
     (error: unknown) => {
       if (!problems.some((one) => one.isError)) throw error;
     },
   );
-  return problems.sort((a, b) => Number(b.isError) - Number(a.isError));
+  return { needs, problems: problems.sort((a, b) => Number(b.isError) - Number(a.isError)) };
 }

@@ -7,6 +7,8 @@ export interface Session {
   token: string;
   title: string;
   user: string;
+  /** Such as `operator,stack=shop`. */
+  rights: string;
   /** The stacks to which the user is limited; empty: the whole cluster. */
   stacks: string[];
   /** The methods that the user may call. */
@@ -50,6 +52,9 @@ export const closeReason = signal("");
 export const isTeam = location.protocol === "https:";
 /** The token of an invitation that was opened in this tab. */
 export const invitation = signal("");
+
+/** The error of a call whose result is unknown. */
+export class LostConnection extends Error {}
 
 const [OPEN, DATA, END, CANCEL, CREDIT, INPUT] = [0, 1, 2, 3, 4, 6];
 /** Well below the limit for a message of the socket. */
@@ -98,9 +103,27 @@ function takeKey(): void {
   const prefix = isTeam ? "#invite=" : "#key=";
   if (!location.hash.startsWith(prefix)) return;
   const value = location.hash.slice(prefix.length);
-  if (isTeam) invitation.value = value;
-  else key = value;
-  history.replaceState(null, "", location.pathname + location.search);
+  // An invitation stays in the address until it is accepted: for a reload, and for "Open in browser" of a chat program.
+  if (isTeam) {
+    invitation.value = value;
+  } else {
+    key = value;
+    dropFragment();
+  }
+}
+
+const dropFragment = () => history.replaceState(null, "", location.pathname + location.search);
+
+export function dropInvitation(): void {
+  dropFragment();
+  invitation.value = "";
+}
+
+/** Uses a new cookie. A tab without a login needs no reload for it, and so keeps its drafts. */
+export function adoptLogin(): void {
+  dropInvitation();
+  if (socketState.value === "refused") open();
+  else location.reload();
 }
 
 function open(): void {
@@ -115,7 +138,7 @@ function open(): void {
     // So the next login changes the value, which wakes the tabs that wait for one.
     if (isTeam && code === REFUSED) localStorage.removeItem(TOKEN);
     socketState.value = code === REFUSED ? "refused" : "closed";
-    for (const call of calls.values()) call.end(new Error("the connection to the server was lost"));
+    for (const call of calls.values()) call.end(new LostConnection("the connection to the server was lost"));
     if (code !== REFUSED) setTimeout(open, RETRY_MS);
   };
   let watchdog = setTimeout(close, SILENCE_MS);

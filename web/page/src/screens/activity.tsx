@@ -5,7 +5,7 @@ import { Choice, matches, Search } from "../components/controls";
 import { Empty } from "../components/empty";
 import { difference, differencesOf, EventText, type Happening } from "../components/event";
 import { Notes } from "../components/plan";
-import { readAuditLog, type Note } from "../connection/commands";
+import { readAuditLog, type AuditRecord, type Note } from "../connection/commands";
 import { usePolled } from "../connection/polling";
 import { session } from "../connection/socket";
 import { counted, time } from "../format";
@@ -41,7 +41,10 @@ export function Activity() {
     ["events", "Events"],
     ["tasks", "Events with tasks"],
   ];
-  if (session.value?.hasAuditLog) kinds.unshift(["audit", "Changes by users"]);
+  if (session.value?.hasAuditLog) {
+    kinds.unshift(["audit", "Changes by users"]);
+    kinds.push(["logins", "Logins"]);
+  }
   const chosen = (name: string, options: [string, string][]) =>
     (options.find(([value]) => value === parameter(name)) ?? options[0])?.[0] ?? "";
   const [kind, days] = [chosen("show", kinds), chosen("days", PERIODS)];
@@ -53,8 +56,8 @@ export function Activity() {
         <Choice label="Period" name="days" value={days} options={PERIODS} />
         <Search label="Filter by object, user or field" delayMs={300} />
       </header>
-      {kind === "audit" ? (
-        <AuditLog key={days} lengthMs={Number(days) * DAY_MS} />
+      {kind === "audit" || kind === "logins" ? (
+        <AuditLog key={days} lengthMs={Number(days) * DAY_MS} showsLogins={kind === "logins"} />
       ) : (
         <Events
           key={`${kind} ${days} ${parameter("q")}`}
@@ -96,7 +99,23 @@ function Events({ lengthMs, withoutTasks }: { lengthMs: number; withoutTasks: bo
   return <Entries entries={events.map(entryOf)} notes={[]} />;
 }
 
-function AuditLog({ lengthMs }: { lengthMs: number }) {
+const LOGIN = /^ui\.login\.(.*)\.[0-9a-f]{16}$/;
+
+/** The audit log has a login as a field of the cluster, with a value such as `sso until TIME RIGHTS ADDRESS`. */
+function ofLogin({ Field, Old, New }: AuditRecord["Differences"][number]): Pick<Entry, "event" | "lines"> {
+  const [kind, , , rights = "", address] = (New || Old).split(" ");
+  const actions =
+    kind === "invitation" ? ["was invited", "lost an invitation"] : ["logged in", "was logged out"];
+  const attributes = { name: LOGIN.exec(Field)?.[1] ?? "" };
+  return {
+    event: { id: "", type: "user", action: actions[New ? 0 : 1] ?? "", attributes },
+    lines: [
+      [rights, kind === "sso" && "single sign-on", address && `from ${address}`].filter(Boolean).join(" · "),
+    ],
+  };
+}
+
+function AuditLog({ lengthMs, showsLogins }: { lengthMs: number; showsLogins: boolean }) {
   const last = useRef<
     { change?: ClusterEvent; at: number; log: Awaited<ReturnType<typeof readAuditLog>> } | undefined
   >(undefined);
@@ -112,20 +131,18 @@ function AuditLog({ lengthMs }: { lengthMs: number }) {
     ) : (
       <div class="placeholder" aria-busy="true" />
     );
-  const entries = value.records.map(({ Type, Action, Actor, time, Differences }, at): Entry => {
+  const entries = value.records.flatMap(({ Type, Action, Actor, time, Differences }, at): Entry[] => {
     const { user, machine, detail } = Actor.Attributes;
-    return {
-      key: String(at),
-      at: time * 1000,
-      event: { id: Actor.ID, type: Type, action: Action, attributes: Actor.Attributes },
-      author: [user, machine].filter(Boolean).join(" on "),
-      lines: [
-        ...Differences.map(({ Field, Old, New }) =>
-          Action === "create" ? `${Field} ${New}` : difference(Field, Old, New),
-        ),
-        ...(detail ? [detail] : []),
-      ],
-    };
+    const head = { key: String(at), at: time * 1000, author: [user, machine].filter(Boolean).join(" on ") };
+    const logins = Differences.filter(({ Field }) => Type === "cluster" && LOGIN.test(Field));
+    if (showsLogins) return logins.map((one) => ({ ...head, key: `${at} ${one.Field}`, ...ofLogin(one) }));
+    const others = Differences.filter((one) => !logins.includes(one));
+    if (logins.length > 0 && others.length === 0) return [];
+    const lines = others.map(({ Field, Old, New }) =>
+      Action === "create" ? `${Field} ${New}` : difference(Field, Old, New),
+    );
+    const event = { id: Actor.ID, type: Type, action: Action, attributes: Actor.Attributes };
+    return [{ ...head, event, lines: [...lines, ...(detail ? [detail] : [])] }];
   });
   return <Entries entries={entries.filter(isMatch).reverse()} notes={value.notes} />;
 }

@@ -1,11 +1,12 @@
-// Data: volumes with the age of their copies, domains, floating addresses, secrets, configs and networks.
+// Resources: volumes with the age of their copies, domains, floating addresses, secrets, configs and networks.
 
 import type { ComponentChildren } from "preact";
 import { ActionButtons } from "../components/action-buttons";
 import { matches, Search } from "../components/controls";
+import { Prose } from "../components/prose";
 import { ServiceLinks } from "../components/service-links";
 import type { Polled } from "../connection/polling";
-import { duration, now, time, withLocalTimes } from "../format";
+import { duration, now, time } from "../format";
 import { AddressEntry_State, type DataEntry } from "../gen/control_pb";
 import type { DataObject, Network } from "../gen/objects_pb";
 import { NetworkSpec_Driver, Port_Mode } from "../gen/specs_pb";
@@ -36,13 +37,23 @@ export function Data() {
   return (
     <>
       <header class="heading">
-        <h1>Data</h1>
+        <h1>Resources</h1>
         <Search label="Filter by name or service" />
       </header>
+      <p class="facts contents">
+        {["Volumes", "Domains", "Floating addresses", "Secrets", "Configs", "Networks"].map((title) => (
+          <button
+            key={title}
+            onClick={() => document.querySelector(`section[aria-label="${title}"]`)?.scrollIntoView()}
+          >
+            {title}
+          </button>
+        ))}
+      </p>
       <Table
         title="Volumes"
         columns={["Node", "Services", "Snapshot", "Standby copy", "Backup", "Age: 1 s to 30 days", ""]}
-        command="swarmctl volume create NAME"
+        origin="A stack file creates them with `volumes`."
         list={lists.volumes}
         isShown={isShown}
         row={(view) => volumeCells(view, snapshots)}
@@ -50,7 +61,7 @@ export function Data() {
       <Table
         title="Domains"
         columns={["Service", "Certificate"]}
-        command="swarmctl service update --domain-add app.example.com SERVICE"
+        origin="A service gets one with `x-domains` in its stack file."
         list={lists.domains}
         isShown={({ domain, service }) => matches([domain?.name ?? "", service])}
         row={({ domain, service, issuer, expiresMs, problem }) => [
@@ -58,14 +69,18 @@ export function Data() {
           <ServiceLinks names={[service]} />,
           <>
             {issuer ? `${issuer}, until ${time(expiresMs)}` : "the cluster's own authority"}
-            {problem && <p class="name warning">{withLocalTimes(problem)}</p>}
+            {problem && (
+              <p class="name warning">
+                <Prose text={problem} />
+              </p>
+            )}
           </>,
         ]}
       />
       <Table
         title="Floating addresses"
         columns={["Node", "State"]}
-        command="swarmctl address add ADDRESS"
+        origin="An admin can add an address that moves to another node after a failure."
         list={lists.addresses}
         isShown={({ address, nodeName }) => matches([address, nodeName])}
         row={({ address, nodeName, state, problem, remedy, warning }) => [
@@ -73,7 +88,11 @@ export function Data() {
           nodeName ? <a href={nodePath(nodeName)}>{nodeName}</a> : <span class="muted">none</span>,
           <>
             {AddressEntry_State[state].toLowerCase()}
-            {problem && <p class="name warning">{remedy ? `${problem}. Remedy: ${remedy}` : problem}</p>}
+            {problem && (
+              <p class="name warning">
+                <Prose text={remedy ? `${problem}. Remedy: ${remedy}` : problem} />
+              </p>
+            )}
             {warning && <p class="muted">{warning}</p>}
           </>,
         ]}
@@ -83,7 +102,7 @@ export function Data() {
       <Table
         title="Networks"
         columns={["Services", "Subnets", "Kind"]}
-        command="swarmctl network create NAME"
+        origin="Each stack gets its own."
         list={lists.networks}
         isShown={(network) => matches([nameOf(network), ...usersOf(network)])}
         row={(network) => [
@@ -177,7 +196,11 @@ function Age({ kind, at, text, problem, isDue }: AgeProps) {
       ) : (
         <span class="muted">{isDue ? "not yet" : "none"}</span>
       )}
-      {problem && <p class="name warning">{withLocalTimes(problem)}</p>}
+      {problem && (
+        <p class="name warning">
+          <Prose text={problem} />
+        </p>
+      )}
     </>
   );
 }
@@ -190,7 +213,7 @@ function DataTable({ title, noun, entries }: { title: string; noun: Noun; entrie
       title={title}
       columns={["Services", "Version", "Changed", ""]}
       create={createData(noun)}
-      command={`swarmctl ${noun} create NAME FILE`}
+      origin={`A stack file creates them with \`${noun}s\`.`}
       list={entries}
       isShown={(entry) => matches([nameOf(entry.object), ...entry.services])}
       row={({ object, services }) => [
@@ -215,15 +238,15 @@ interface TableProps<T> {
   title: string;
   /** Those after the name. */
   columns: string[];
-  /** Creates the first item. */
-  command: string;
+  /** How the first item comes about. */
+  origin: string;
   create?: Action;
   list: Polled<T[]>;
   isShown: (item: T) => boolean;
   row: (item: T) => ComponentChildren[];
 }
 
-function Table<T>({ title, columns, command, create, list, isShown, row }: TableProps<T>) {
+function Table<T>({ title, columns, origin, create, list, isShown, row }: TableProps<T>) {
   const items = list.value?.filter(isShown) ?? [];
   return (
     <section aria-label={title}>
@@ -236,13 +259,7 @@ function Table<T>({ title, columns, command, create, list, isShown, row }: Table
         !list.error && <p class="muted">…</p>
       ) : items.length === 0 ? (
         <p class="muted">
-          {parameter("q") ? (
-            "None matches the filter."
-          ) : (
-            <>
-              None yet: <code>{command}</code>
-            </>
-          )}
+          <Prose text={parameter("q") ? "None matches the filter." : `None yet. ${origin}`} />
         </p>
       ) : (
         <div class="panel rows">

@@ -1,16 +1,18 @@
 // One node: its actions, and the consequences of its loss.
 
+import type { ComponentChildren } from "preact";
 import { ActionButtons } from "../components/action-buttons";
-import { Empty } from "../components/empty";
+import { Empty, LinkButton } from "../components/empty";
 import { NodeCard } from "../components/node-card";
 import { Steps } from "../components/plan";
 import { ProblemCard } from "../components/problem";
+import { Prose } from "../components/prose";
 import { ServiceLinks } from "../components/service-links";
 import { control, unary } from "../connection/api";
 import { dryRun, permitted } from "../connection/commands";
 import { usePolled } from "../connection/polling";
-import { groupBy, sentence, withLocalTimes } from "../format";
-import { LossEffect_Kind as Kind, LossEffect_Severity as Severity } from "../gen/control_pb";
+import { groupBy, sentence } from "../format";
+import { LossEffect_Kind as Kind, LossEffect_Severity as Severity, type LossEffect } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
 import { drainCommand, nodeActions } from "../state/actions";
 import { nodes, type NodeView } from "../state/cluster";
@@ -23,7 +25,9 @@ export function Node({ reference }: { reference: string }) {
   return view ? (
     <Page key={view.id} view={view} />
   ) : (
-    <Empty text={`There is no node ${reference}.`} command="swarmctl node ls" />
+    <Empty text={`There is no node ${reference}.`}>
+      <LinkButton href="/nodes" label="Show all nodes" />
+    </Empty>
   );
 }
 
@@ -68,53 +72,58 @@ function Loss({ view }: { view: NodeView }) {
         <p class="panel note">{error ?? "Planning…"}</p>
       ) : (
         <dl class="panel consequences">
-          <dt>Managers</dt>
-          <dd>
-            {of(Kind.MANAGERS).map(({ severity, text }) => (
-              <span key={text} class={`name ${TONES[severity]}`}>
-                {sentence(text)}.
-              </span>
-            ))}
-          </dd>
-          {of(Kind.ADDRESS).length > 0 && (
-            <>
-              <dt>Addresses</dt>
-              <dd>
-                {of(Kind.ADDRESS).map(({ name, severity, text }) => (
-                  <p key={name}>
-                    <span class={`name ${TONES[severity]}`}>{name}</span> {text}.
-                  </p>
-                ))}
-              </dd>
-            </>
+          {of(Kind.MANAGERS).map((effect) => (
+            <Effect key={effect.text} effect={effect} kind="Managers" />
+          ))}
+          {of(Kind.ADDRESS).map((effect) => (
+            <Effect key={effect.name} effect={effect} kind="Address">
+              {effect.name}
+            </Effect>
+          ))}
+          {of(Kind.SERVICE).length === 0 && <Effect effect={harmless("no task runs here")} kind="Services" />}
+          {[...groupBy(of(Kind.SERVICE), (one) => one.text)].map(([text, all]) => (
+            <Effect
+              key={text}
+              effect={all[0] ?? harmless(text)}
+              kind={all.length > 1 ? "Services" : "Service"}
+            >
+              <ServiceLinks most={50} names={all.map((one) => one.name)} />
+            </Effect>
+          ))}
+          {of(Kind.VOLUME).length === 0 && (
+            <Effect effect={harmless("no volume has its newest data here")} kind="Volumes" />
           )}
-          <dt>Services</dt>
-          <dd>
-            {of(Kind.SERVICE).length === 0 && <p>No task runs here.</p>}
-            {[...groupBy(of(Kind.SERVICE), (one) => one.text)].map(([text, all]) => (
-              <p key={text}>
-                <ServiceLinks most={50} names={all.map((one) => one.name)} />:{" "}
-                <span class={`name ${TONES[all[0]?.severity ?? Severity.HARMLESS]}`}>
-                  {withLocalTimes(text)}
-                </span>
-              </p>
-            ))}
-          </dd>
-          <dt>Data</dt>
-          <dd>
-            {of(Kind.VOLUME).length === 0 && <p>No volume has its newest data here.</p>}
-            {of(Kind.VOLUME).map(({ name, severity, text }) => (
-              <p key={name}>
-                <a class={`name ${TONES[severity]}`} href={`/data?q=${encodeURIComponent(name)}`}>
-                  {name}
-                </a>{" "}
-                {withLocalTimes(text)}.
-              </p>
-            ))}
-          </dd>
+          {of(Kind.VOLUME).map((effect) => (
+            <Effect key={effect.name} effect={effect} kind="Volume">
+              <a href={`/data?q=${encodeURIComponent(effect.name)}`}>{effect.name}</a>
+            </Effect>
+          ))}
         </dl>
       )}
     </section>
+  );
+}
+
+const harmless = (text: string) => ({ severity: Severity.HARMLESS, text });
+
+interface EffectProps {
+  effect: Pick<LossEffect, "severity" | "text">;
+  kind: string;
+  /** Its subjects. Only they have the color of the severity. */
+  children?: ComponentChildren;
+}
+
+function Effect({ effect: { severity, text }, kind, children }: EffectProps) {
+  return (
+    <div>
+      <dt>
+        {children && <span class="muted">{kind} </span>}
+        <span class={`name ${TONES[severity]}`}>{children ?? kind}</span>
+      </dt>{" "}
+      <dd>
+        <Prose text={children ? text : sentence(text)} />
+      </dd>
+    </div>
   );
 }
 

@@ -2,7 +2,7 @@
 
 import { Cells } from "../components/cells";
 import { differencesOf, EventText } from "../components/event";
-import { statusOf } from "../components/node-card";
+import { noTasks, statusOf } from "../components/node-card";
 import { ProblemCard, toneOf } from "../components/problem";
 import { ServiceList } from "../components/service-list";
 import { counted, time } from "../format";
@@ -105,7 +105,11 @@ function NodeTiles() {
               <span class={`name ${toneOf(problemById.value.get(view.id))}`}>{view.name}</span>{" "}
               <span class="muted">{statusOf(view)}</span>
             </span>
-            {view.cells.length > 0 ? <Cells cells={view.cells} /> : <span class="cells muted">No tasks</span>}
+            {view.cells.length > 0 ? (
+              <Cells cells={view.cells} />
+            ) : (
+              <span class="cells muted">{noTasks()}</span>
+            )}
           </a>
         ))}
       </div>

@@ -1,14 +1,13 @@
 // Services: all of them, by stack.
 
 import { Choice, matches, Search } from "../components/controls";
-import { Empty } from "../components/empty";
+import { Empty, LinkButton } from "../components/empty";
 import { addressesOf, ServiceList } from "../components/service-list";
-import { session } from "../connection/socket";
 import { counted } from "../format";
-import { navigate, parameter, setParameters } from "../router";
+import { parameter, setParameters } from "../router";
 import { runningImages, services, specImage } from "../state/cluster";
 import { problemById } from "../state/problems";
-import { mayDeploy } from "./stack/file";
+import { mayDeploy, NEW_STACK_PATH } from "../state/stacks";
 
 export function Services() {
   const all = services.value;
@@ -40,7 +39,7 @@ export function Services() {
           ]}
         />
         <Search label="Filter by name or image" />
-        {mayDeploy() && <button onClick={() => navigate("/stacks")}>New stack</button>}
+        {mayDeploy() && <LinkButton href={NEW_STACK_PATH} label="New stack" />}
       </header>
       {all.length === 0 && <NoServices />}
       {all.length > 0 && shown.length === 0 && <Empty text="No service matches the filter." />}
@@ -49,12 +48,10 @@ export function Services() {
   );
 }
 
-export function NoServices() {
-  const [stack = "app"] = session.value?.stacks ?? [];
+export function NoServices({ noun = "services" }: { noun?: string }) {
   return (
-    <Empty
-      text="There are no services yet. Deploy a stack, and it appears here."
-      command={`swarmctl stack deploy -c compose.yaml ${stack}`}
-    />
+    <Empty text={`There are no ${noun} yet. A stack is a Compose file that runs on this cluster.`}>
+      {mayDeploy() && <LinkButton href={NEW_STACK_PATH} label="Deploy your first stack" isMain />}
+    </Empty>
   );
 }

@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { control, isPermitted, unary } from "../connection/api";
 import { permitted, type Note, type Words } from "../connection/commands";
-import { withoutDigest } from "../format";
+import { sentence, withoutDigest } from "../format";
 import type { Remedy } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
 import type { NodeView, ServiceView } from "./cluster";
@@ -34,6 +34,9 @@ export interface Action {
   /** Text of its button. */
   label: string;
   title: string;
+  /** Its button is the main one of its screen, or removes something. */
+  tone?: "primary" | "danger";
+  /** What it does. The sheet begins with this. */
   description?: string;
   fields?: Field[];
   /** It does nothing with the initial values. */
@@ -67,12 +70,14 @@ export function serviceActions({ name, service, isJob }: ServiceView): Action[] 
     mode?.case === "replicated" && {
       label: "Scale",
       title: `Scale ${name}`,
+      description: "Starts or stops tasks until the service has this number.",
       fields: [{ type: "number", label: "Tasks", initial: String(mode.value.replicas) }],
       commands: (count = "") => [["service", "scale", `${name}=${count}`]],
     },
     {
       label: "Change image",
       title: `Change the image of ${name}`,
+      description: "Replaces the tasks with ones that run this image.",
       fields: [
         {
           type: "text",
@@ -83,8 +88,18 @@ export function serviceActions({ name, service, isJob }: ServiceView): Action[] 
       commands: (image = "") => [["service", "update", "--image", image, name]],
     },
     isJob
-      ? { label: "Run now", title: `Run ${name} now`, commands: command("run") }
-      : { label: "Restart", title: `Restart ${name}`, commands: command("restart") },
+      ? {
+          label: "Run now",
+          title: `Run ${name} now`,
+          description: "Runs the job once.",
+          commands: command("run"),
+        }
+      : {
+          label: "Restart",
+          title: `Restart ${name}`,
+          description: "Replaces the tasks with new ones that have the same settings.",
+          commands: command("restart"),
+        },
     (service.previousSpec !== undefined || service.pending.length > 0) && {
       label: "Roll back",
       title: `Roll back ${name}`,
@@ -97,6 +112,7 @@ export function serviceActions({ name, service, isJob }: ServiceView): Action[] 
 
 export const removeService = (name: string): Action => ({
   label: "Remove",
+  tone: "danger",
   title: `Remove ${name}`,
   loss: "The service is deleted with its settings and logs. Its named volumes stay.",
   commands: () => [["service", "rm", name]],
@@ -121,13 +137,19 @@ export const volumeCopies = (name: string): Action[] => [
 export const rollbackTo = (name: string, version: number): Action => ({
   label: "Roll back",
   title: `Roll back ${name} to version ${version}`,
+  description: "Returns to the settings of that version. The data in volumes stays as it is.",
   commands: () => [["service", "rollback", "--to", String(version), name]],
 });
 
 export const drainCommand = (view: NodeView) => ["node", "update", "--availability", "drain", view.reference];
 
 function drain(view: NodeView): Action {
-  const action = { label: "Drain", title: `Drain ${view.name}`, commands: () => [drainCommand(view)] };
+  const action = {
+    label: "Drain",
+    title: `Drain ${view.name}`,
+    description: "Moves its tasks to other nodes. It gets no new ones until you activate it.",
+    commands: () => [drainCommand(view)],
+  };
   const complete = async (): Promise<Action> => {
     if (!isPermitted(control.previewNodeLeave)) return action;
     const { moves } = await unary(
@@ -165,6 +187,7 @@ export function nodeActions(view: NodeView): Action[] {
     node.spec?.availability !== Availability.DRAIN && drain(view),
     !isReady && {
       label: "Remove",
+      tone: "danger",
       title: `Remove ${name}`,
       loss: `Services lose the data of the volumes on ${name}. The host can return only by joining again.`,
       commands: () => [["node", "rm", reference]],
@@ -186,7 +209,7 @@ export function ofRemedy(subject: string, { commands: steps, effect }: Remedy): 
   return {
     label: "Preview",
     title: `Remedy for ${subject}`,
-    description: `Result: ${effect}.`,
+    description: `${sentence(effect)}.`,
     commands: () => detached,
   };
 }

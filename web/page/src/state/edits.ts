@@ -32,6 +32,7 @@ export function editVariables({ name, service }: ServiceView): Action {
   return {
     label: "Edit variables",
     title: `Edit the variables of ${name}`,
+    description: "Replaces the tasks with ones that have these variables.",
     fields: [{ type: "pairs", label: "Variable", initial: JSON.stringify(before), isSecret: true }],
     needsChange: true,
     commands: (value = "") => {
@@ -63,6 +64,7 @@ export function editLimits({ name, service }: ServiceView): Action {
   return {
     label: "Edit limits",
     title: `Edit the limits of ${name}`,
+    description: "A task cannot exceed its limits, and runs only on a node that has its reservations free.",
     fields: all.map(([, label, initial, example]) => ({
       type: "text",
       label,
@@ -85,6 +87,7 @@ export function editLabels({ name, reference, node }: NodeView): Action {
   return {
     label: "Edit labels",
     title: `Edit the labels of ${name}`,
+    description: "Tasks whose constraints no longer match the labels leave the node.",
     fields: [{ type: "pairs", label: "Label", initial: JSON.stringify(before) }],
     needsChange: true,
     commands: (value = "") => {
@@ -144,6 +147,7 @@ export function updateData(noun: Noun, object: DataObject): Action {
 
 export const removeData = (noun: Noun, name: string): Action => ({
   label: "Remove",
+  tone: "danger",
   title: `Remove ${noun} ${name}`,
   loss: `All versions of the ${noun} are deleted.`,
   commands: () => [[noun, "rm", name]],

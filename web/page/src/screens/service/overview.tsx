@@ -2,6 +2,7 @@
 
 import { Cells, slotName } from "../../components/cells";
 import { ProblemCard } from "../../components/problem";
+import { Prose } from "../../components/prose";
 import type { Version } from "../../connection/api";
 import { compare, counted, duration, groupBy, now, sentence, time } from "../../format";
 import { UpdateStatus_State } from "../../gen/objects_pb";
@@ -32,7 +33,7 @@ export function Overview({ view, versions }: { view: ServiceView; versions: Vers
       ) : (
         progress && (
           <p class="panel progress">
-            {sentence(progress)}
+            <Prose text={sentence(progress)} />
             {view.isUpdating && (
               <span class="muted">
                 {" "}
@@ -135,7 +136,9 @@ function Failures({ view }: { view: ServiceView }) {
             <span class="muted">
               {task.slot === 0n ? slotName(task) : `task ${task.slot} on ${nameOfNode(task.nodeId)}`}
             </span>
-            <span>{task.status?.err}</span>
+            <span>
+              <Prose text={task.status?.err.replace(/^task: /, "") ?? ""} />
+            </span>
           </li>
         ))}
       </ol>

@@ -2,7 +2,7 @@
 
 import { readSchedules } from "../../connection/commands";
 import { usePolled } from "../../connection/polling";
-import { duration, now, time } from "../../format";
+import { duration, now, time, withLocalTimes } from "../../format";
 import { JobRun_State, type JobRun } from "../../gen/objects_pb";
 import type { ServiceView } from "../../state/cluster";
 
@@ -25,7 +25,7 @@ export function Runs({ view: { name, service } }: { view: ServiceView }) {
           <span class="muted">schedule</span> <code>{schedule?.Schedule ?? "…"}</code>
         </span>
         <span>
-          <span class="muted">next run</span> {schedule?.NextRun ?? "…"}
+          <span class="muted">next run</span> {withLocalTimes(schedule?.NextRun ?? "…")}
         </span>
       </p>
       {runs.length === 0 ? (

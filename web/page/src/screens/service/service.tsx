@@ -2,7 +2,7 @@
 
 import { ActionButtons } from "../../components/action-buttons";
 import { Cells } from "../../components/cells";
-import { Empty } from "../../components/empty";
+import { Empty, LinkButton } from "../../components/empty";
 import { getVersions, isPermitted, nodeApi } from "../../connection/api";
 import { usePolled } from "../../connection/polling";
 import { sentence } from "../../format";
@@ -29,10 +29,9 @@ export function Service({ name, tab }: { name: string; tab: string }) {
   const view = services.value.find((view) => view.name === name);
   if (!view)
     return (
-      <Empty
-        text={`There is no service ${name}, or you have no access to it.`}
-        command="swarmctl service ls"
-      />
+      <Empty text={`There is no service ${name}, or you have no access to it.`}>
+        <LinkButton href="/services" label="Show all services" />
+      </Empty>
     );
   return <Tabs key={view.id} view={view} tab={tabs().includes(tab) ? tab : ""} />;
 }

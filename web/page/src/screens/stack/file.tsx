@@ -4,21 +4,32 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { ActionButtons } from "../../components/action-buttons";
 import { Refusal } from "../../components/field";
 import { Notes } from "../../components/plan";
-import { checkStack, permitted, readExport, type FileProblem } from "../../connection/commands";
+import { Prose } from "../../components/prose";
+import { checkStack, readExport, withLine, type FileProblem, type Needs } from "../../connection/commands";
 import { messageOf, sleep, usePolled } from "../../connection/polling";
 import { download } from "../../download";
 import { sentence } from "../../format";
 import { navigate, parameter } from "../../router";
 import { stackPath, type ServiceView } from "../../state/cluster";
-import { deploy, drafts, NO_VERSION, setDraft, type Draft } from "../../state/stacks";
+import {
+  deploy,
+  drafts,
+  mayDeploy,
+  NO_ADDITIONS,
+  NO_VERSION,
+  setDraft,
+  uploadOf,
+  type Additions,
+  type Draft,
+} from "../../state/stacks";
 import { isLive } from "../../state/store";
 import type { Editor } from "./editor";
+import { Files } from "./files";
+import { Variables } from "./variables";
 
 const TYPING_MS = 400;
 const POLL_MS = 15_000;
 const MOST_PROBLEMS = 20;
-
-export const mayDeploy = () => permitted(["stack", "deploy"]) !== undefined;
 
 const warningsOf = (texts: string[] = []) => texts.map((text) => ({ text, isWarning: true }));
 
@@ -28,7 +39,8 @@ export function StackFile({ stack, views }: { stack: string; views: ServiceView[
   const key = [isLive.value, applied, ...views.map(({ id, service }) => `${id} ${service.specAt}`)].join();
   const { value: now, error } = usePolled(key, POLL_MS, (abort) => readExport(stack, abort));
   const edited = drafts.value.get(stack);
-  const draft = edited ?? (now && { text: now.File, base: now.File, version: now.Version });
+  const draft =
+    edited ?? (now && { text: now.File, additions: NO_ADDITIONS, base: now.File, version: now.Version });
   if (!draft) return error ? <Refusal text={error} /> : <div class="placeholder" aria-busy="true" />;
   const onApplied = () => {
     setDraft(stack);
@@ -37,7 +49,7 @@ export function StackFile({ stack, views }: { stack: string; views: ServiceView[
   return (
     <>
       <div class="toolbar">
-        <ActionButtons actions={[{ ...deploy(stack, draft, onApplied), label: "Preview and deploy" }]} />
+        <ActionButtons actions={[deploy(stack, draft, onApplied)]} />
         {edited && <button onClick={() => setDraft(stack)}>Discard edits</button>}
         <button onClick={() => download(`${stack}.yaml`, [draft.text])}>Download</button>
       </div>
@@ -57,7 +69,7 @@ export function NewStack() {
   const { value: start, error } = usePolled(from, 3_600_000, async (abort) =>
     from ? readExport(from, abort) : undefined,
   );
-  const first = { text: start?.File ?? "", base: "", version: NO_VERSION };
+  const first = { text: start?.File ?? "", additions: NO_ADDITIONS, base: "", version: NO_VERSION };
   const draft = drafts.value.get("") ?? { ...first, text: "" };
   // As a draft, the export stays while the user removes the old service.
   useEffect(() => {
@@ -79,11 +91,10 @@ export function NewStack() {
           value={name}
           onInput={(event) => setName(event.currentTarget.value.trim())}
         />
-        <ActionButtons
-          actions={[{ ...deploy(name, draft, onApplied), label: "Preview and deploy" }]}
-          isDisabled={!name || !draft.text.trim()}
-        />
-        {draft.text !== first.text && <button onClick={() => setDraft("", first)}>Discard edits</button>}
+        <ActionButtons actions={[deploy(name, draft, onApplied)]} isDisabled={!name || !draft.text.trim()} />
+        {(draft.text !== first.text || draft.additions !== NO_ADDITIONS) && (
+          <button onClick={() => setDraft("", first)}>Discard edits</button>
+        )}
         {draft.text && (
           <button onClick={() => download(`${name || "compose"}.yaml`, [draft.text])}>Download</button>
         )}
@@ -95,34 +106,58 @@ export function NewStack() {
   );
 }
 
-/** Returns the errors and warnings of a text, after a pause in typing. */
-function useProblems(text: string): FileProblem[] {
-  const [problems, setProblems] = useState<FileProblem[]>([]);
+interface Check {
+  problems: FileProblem[];
+  needs: Needs;
+}
+
+const UNCHECKED: Check = { problems: [], needs: { variables: [], paths: [] } };
+
+/** Checks a draft after a pause in typing. */
+function useCheck(draft: Draft): Check {
+  const [check, setCheck] = useState(UNCHECKED);
   useEffect(() => {
     const controller = new AbortController();
-    const check = async () => {
+    const load = async () => {
       await sleep(TYPING_MS);
-      const found = await checkStack(text, controller.signal).catch((error: unknown) => [
-        { line: 0, column: 0, text: `the file cannot be checked: ${messageOf(error)}`, isError: false },
-      ]);
-      if (!controller.signal.aborted) setProblems(found);
+      const { problems, needs } = await checkStack(uploadOf(draft), controller.signal).catch(
+        (error: unknown) => ({
+          problems: [
+            {
+              file: "-",
+              line: 0,
+              column: 0,
+              text: `the file cannot be checked: ${messageOf(error)}`,
+              isError: false,
+            },
+          ],
+          needs: undefined,
+        }),
+      );
+      if (!controller.signal.aborted) setCheck((last) => ({ problems, needs: needs ?? last.needs }));
     };
-    if (text.trim() && mayDeploy()) void check();
-    else setProblems([]);
+    if (draft.text.trim() && mayDeploy()) void load();
+    else setCheck(UNCHECKED);
     return () => controller.abort();
-  }, [text]);
-  return problems;
+  }, [draft.text, draft.additions]);
+  return check;
 }
+
+const isInText = ({ file, line }: FileProblem) => file === "-" && line > 0;
 
 function Text({ stack, draft }: { stack: string; draft: Draft }) {
   const parent = useRef<HTMLDivElement>(null);
   const [editor, setEditor] = useState<Editor>();
   const [error, setError] = useState("");
-  const problems = useProblems(draft.text);
+  const { problems, needs } = useCheck(draft);
   const latest = useRef(draft);
   latest.current = draft;
+  // Typing and the reading of files may be ahead of the last render.
+  const present = () => drafts.peek().get(stack) ?? latest.current;
+  const change = (edit: (additions: Additions) => Additions) =>
+    setDraft(stack, { ...present(), additions: edit(present().additions) });
   useEffect(() => {
-    const onChange = (text: string) => setDraft(stack, { ...latest.current, text });
+    const onChange = (text: string) => setDraft(stack, { ...present(), text });
     let opened: Editor | undefined;
     import("./editor").then(
       ({ openEditor }) => {
@@ -135,18 +170,25 @@ function Text({ stack, draft }: { stack: string; draft: Draft }) {
     );
     return () => opened?.close();
   }, []);
-  // Typing may be ahead of the last render.
-  useEffect(() => editor?.setText((drafts.peek().get(stack) ?? draft).text), [editor, draft.text]);
-  useEffect(() => editor?.mark(problems.filter(({ line }) => line > 0)), [editor, problems]);
+  useEffect(() => editor?.setText(present().text), [editor, draft.text]);
+  useEffect(() => editor?.mark(problems.filter(isInText)), [editor, problems]);
   return (
     <>
       {error && <Refusal text={error} />}
-      <div class="panel editor" ref={parent} />
+      <div class="workbench">
+        <div class="panel editor" ref={parent} />
+        {mayDeploy() && (
+          <aside>
+            <Variables needs={needs} additions={draft.additions} onChange={change} />
+            <Files needs={needs} additions={draft.additions} onChange={change} />
+          </aside>
+        )}
+      </div>
       <ul class="file-problems" aria-label="Problems of the file" aria-live="polite">
         {problems.slice(0, MOST_PROBLEMS).map((problem, at) => (
           <li key={at} class={problem.isError ? "refusal" : "note warning"}>
-            {problem.line > 0 && <button onClick={() => editor?.goTo(problem)}>Line {problem.line}</button>}{" "}
-            {sentence(problem.text)}
+            {isInText(problem) && <button onClick={() => editor?.goTo(problem)}>Line {problem.line}</button>}{" "}
+            <Prose text={problem.file === "-" ? sentence(problem.text) : withLine(problem)} />
           </li>
         ))}
       </ul>

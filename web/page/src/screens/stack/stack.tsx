@@ -1,7 +1,7 @@
 // One stack: its last deploy, its services, their logs, and its file.
 
 import { ActionButtons } from "../../components/action-buttons";
-import { Empty } from "../../components/empty";
+import { Empty, LinkButton } from "../../components/empty";
 import { ProblemCard } from "../../components/problem";
 import { ServiceList } from "../../components/service-list";
 import { sentence } from "../../format";
@@ -20,7 +20,9 @@ export function Stack({ name, tab: wanted }: { name: string; tab: string }) {
   const isEdited = drafts.value.has(name);
   if (views.length === 0 && !isEdited)
     return (
-      <Empty text={`There is no stack ${name}, or you have no access to it.`} command="swarmctl stack ls" />
+      <Empty text={`There is no stack ${name}, or you have no access to it.`}>
+        <LinkButton href="/stacks" label="Show all stacks" />
+      </Empty>
     );
   const problems = views.flatMap((view) => problemById.value.get(view.id) ?? []);
   return (
