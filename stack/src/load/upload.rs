@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind};
 
 use super::Source;
+use crate::decode::decode;
+use crate::message::{Position, Report};
 use crate::value::path::join;
 
 mod mount;
@@ -62,9 +64,13 @@ impl Upload {
             files.into_iter().map(|(path, content)| (absolute(&path), content)).collect();
         let [env, stack_env] = ENV_FILES.map(absolute);
         if !variables.is_empty() {
-            // In an env file, a name alone gets the value of that variable.
-            let names: String = variables.keys().flat_map(|name| ["\n", name]).collect();
-            files.entry(env.clone()).or_default().extend(names.bytes());
+            let content = files.entry(env.clone()).or_default();
+            // The loader reports a file that cannot be decoded.
+            if let Some(mut text) = decode(content, Position::default(), &mut Report::default()) {
+                // In an env file, a name alone gets the value of that variable.
+                text.extend(variables.keys().flat_map(|name| ["\n", name]));
+                *content = text.into_bytes();
+            }
         }
         if let Some(content) = files.get(&env).cloned() {
             files.entry(stack_env).or_insert(content);

@@ -107,3 +107,13 @@ fn mounted_files_become_configs_and_directories_volumes() {
         ]
     );
 }
+
+#[test]
+fn the_form_is_added_to_an_env_file_in_utf_16() {
+    let mut added = Added::default();
+    added.files.insert(".env".into(), "\u{feff}A=1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect());
+    added.variables.insert("B".into(), "2".into());
+    let project = added.load(&service("    env_file: stack.env")).loaded.project.unwrap();
+    let found = &project.services["web"].environment.0;
+    assert_eq!(*found, [("A".into(), Some("1".into())), ("B".into(), Some("2".into()))].into());
+}

@@ -45,7 +45,7 @@ pub(in crate::load) fn replace_mounts(project: &mut Project, upload: &Upload, re
             }
             if upload.files_at(path).next().is_none() {
                 let text = format!(
-                    "service {service_name}: the nodes do not have {path}: use a volume for it, or add its files"
+                    "service {service_name}: the nodes do not have the path {path}: use a volume for it, or add its files"
                 );
                 report.error(at, text);
             }
