@@ -133,10 +133,9 @@ test("a wrong key, a used key, another origin and another host are refused", asy
 test("planted faults are shown with their causes and remedies", async ({ page, ui }) => {
   await page.goto(await ui.link());
   await expect(problem(page, "shop_reports")).toContainText("insufficient memory: needs 4000 GiB");
-  await expect(problem(page, "shop_reports")).toContainText("swarmctl service update --reserve-memory");
+  await expect(problem(page, "shop_reports")).toContainText("Set the reserved memory to");
   await expect(problem(page, "mailer")).toContainText("non-zero exit (3)");
   await expect(problem(page, "mailer")).toContainText("SMTP_HOST is not set");
-  await expect(problem(page, "mailer")).toContainText("termination of task mailer.1");
   await expect(problem(page, "mailer")).not.toContainText(/\w{25}|`/, { useInnerText: true });
   await expect(problem(page, "blog")).toContainText(
     "8080 of blog.1, where nothing listens; it listens on 80",

@@ -44,12 +44,15 @@ function send(page: Page, line: string): Promise<string> {
 test("the offered buttons fix the planted faults", async ({ page, ui }) => {
   await page.goto(await ui.link());
   const remedies = {
-    shop_reports: "swarmctl service update --reserve-memory",
-    mailer: "swarmctl service rollback mailer",
-    blog: "swarmctl service update --domain-add blog.example.com:80 blog",
-  };
-  for (const [name, line] of Object.entries(remedies)) {
-    await button(problem(page, name).locator(".remedy", { hasText: line }), "Preview").click();
+    shop_reports: ["Set the reserved memory to", "swarmctl service update --reserve-memory"],
+    mailer: ["Roll back mailer", "swarmctl service rollback mailer"],
+    blog: [
+      "Set the domain blog.example.com:80",
+      "swarmctl service update --domain-add blog.example.com:80 blog",
+    ],
+  } as const;
+  for (const [name, [summary, line]] of Object.entries(remedies)) {
+    await button(problem(page, name).locator(".remedy", { hasText: summary }), "Preview").click();
     await expect(sheet(page)).toContainText(line);
     await apply(page);
     await page.keyboard.press("Escape");
@@ -79,7 +82,7 @@ test("a service that has recovered from a crash or a failed update is healthy", 
   swarmctl(
     "service update -d --no-resolve-image --update-monitor 1m --image demo:2 --entrypoint /missing cart",
   );
-  await expect(problem(page, "cart")).toContainText("Update paused");
+  await expect(problem(page, "cart")).toContainText(/Update paused.*termination of task cart\.1/);
   await expect(header).toContainText("demo:1instead of demo:2");
   await screenshots(page, "paused");
   swarmctl("service rollback cart");

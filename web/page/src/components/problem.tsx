@@ -5,8 +5,9 @@ import { isOffered, ofRemedy } from "../state/actions";
 import { servicePath } from "../state/cluster";
 import { lastLines } from "../state/logs";
 import type { Problem } from "../state/problems";
+import { summaryOf } from "../state/remedies";
 import { ActionButtons } from "./action-buttons";
-import { Command, FoldedCommands } from "./command";
+import { Command } from "./command";
 import { Prose } from "./prose";
 
 /** Most reasons and remedies on a card that links to the complete one. */
@@ -80,9 +81,10 @@ export function ProblemCard({ problem, isBrief = false }: { problem: Problem; is
   );
 }
 
-/** Begins with its result. Steps that a button runs are folded away. */
+/** Steps that a button runs are summarized: its sheet has their commands. */
 function RemedySteps({ subject, remedy }: { subject: string; remedy: Remedy }) {
   const action = ofRemedy(subject, remedy);
+  const summary = isOffered(action) && summaryOf(subject, remedy);
   const step = (text: string, at: number) =>
     remedy.commands[at]?.arguments.length ? (
       <Command key={text} text={text} />
@@ -93,13 +95,22 @@ function RemedySteps({ subject, remedy }: { subject: string; remedy: Remedy }) {
     );
   return (
     <div>
-      <div class="result">
-        <span>
-          <Prose text={sentence(remedy.effect)} />
-        </span>
-        <ActionButtons actions={[action]} />
-      </div>
-      {isOffered(action) ? <FoldedCommands lines={remedy.steps} /> : remedy.steps.map(step)}
+      {summary ? (
+        <div class="summary">
+          <span>
+            <Prose text={sentence(summary)} />
+          </span>
+          <ActionButtons actions={[action]} />
+        </div>
+      ) : (
+        <>
+          {remedy.steps.map(step)}
+          <ActionButtons actions={[action]} />
+        </>
+      )}
+      <p class="muted">
+        Result: <Prose text={remedy.effect} />
+      </p>
     </div>
   );
 }

@@ -5,9 +5,7 @@ import { nameOfNode } from "../state/cluster";
 import { objects } from "../state/store";
 import { slotName } from "./cells";
 
-const SHORT_ID = 7;
-
-/** A task that has left the history has no name, so its ID is only shortened. */
+/** A task that has left the history has no name. */
 function withNames(text: string): string {
   return text.replace(/(\btask )?\b([a-z0-9]{25})\b/g, (whole, word: string | undefined, id: string) => {
     const { tasks, nodes, services } = objects.peek() ?? {};
@@ -17,13 +15,18 @@ function withNames(text: string): string {
       : nodes?.has(id)
         ? nameOfNode(id)
         : services?.get(id)?.spec?.annotations?.name;
-    return name || word ? `${word ?? ""}${name ?? id.slice(0, SHORT_ID)}` : whole;
+    if (name) return `${word ?? ""}${name}`;
+    return word ? "a task" : whole;
   });
 }
 
 export function Prose({ text }: { text: string }) {
-  // Docker's words for an exit code.
-  const pieces = text.replaceAll(": task: non-zero exit", ": non-zero exit").split(/`([^`\n]+)`/);
+  const pieces = text
+    // Docker's words for an exit code.
+    .replaceAll(": task: non-zero exit", ": non-zero exit")
+    // It has the name of its replacement.
+    .replace(/\breplaced task [a-z0-9]{12}\b/, "replaced a task")
+    .split(/`([^`\n]+)`/);
   return (
     <>
       {pieces.map((piece, at) =>

@@ -21,6 +21,7 @@ import { FoldedCommands } from "./command";
 import { Dialog } from "./dialog";
 import { Input, Refusal } from "./field";
 import { affectedBy, Changes, Notes, Picture, Steps } from "./plan";
+import { Prose } from "./prose";
 
 const TYPING_MS = 300;
 const MOST_LINES = 200;
@@ -147,7 +148,11 @@ function Content({ action }: { action: Action }) {
           <h2 tabIndex={-1} autofocus={!fields[0] || ["list", "pairs"].includes(fields[0].type)}>
             {title}
           </h2>
-          {description && <p>{description}</p>}
+          {description && (
+            <p>
+              <Prose text={description} />
+            </p>
+          )}
           {fields.map((field, at) => (
             <Input
               key={at}

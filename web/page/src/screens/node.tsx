@@ -85,7 +85,7 @@ function Loss({ view }: { view: NodeView }) {
             <Effect
               key={text}
               effect={all[0] ?? harmless(text)}
-              kind={all.length > 1 ? "Services" : "Service"}
+              kind={all.length > 1 ? "Each of" : "Service"}
             >
               <ServiceLinks most={50} names={all.map((one) => one.name)} />
             </Effect>

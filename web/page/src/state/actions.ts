@@ -8,6 +8,7 @@ import type { Remedy } from "../gen/control_pb";
 import { Availability } from "../gen/specs_pb";
 import type { NodeView, ServiceView } from "./cluster";
 import { editLabels } from "./edits";
+import { summaryOf } from "./remedies";
 
 export interface Option {
   value: string;
@@ -197,8 +198,8 @@ export function nodeActions(view: NodeView): Action[] {
 }
 
 /** Returns undefined if a step is not a command, such as starting a machine. */
-export function ofRemedy(subject: string, { commands: steps, effect }: Remedy): Action | undefined {
-  const commands = steps.map((step) => step.arguments);
+export function ofRemedy(subject: string, remedy: Remedy): Action | undefined {
+  const commands = remedy.commands.map((step) => step.arguments);
   if (commands.length === 0 || commands.some((words) => words.length === 0)) return undefined;
   // An update cannot succeed before the steps after it, so it must not wait for its tasks.
   const detached = commands.map((words, at) =>
@@ -206,10 +207,11 @@ export function ofRemedy(subject: string, { commands: steps, effect }: Remedy): 
       ? words.toSpliced(2, 0, "--detach")
       : words,
   );
+  const summary = summaryOf(subject, remedy);
   return {
     label: "Preview",
     title: `Remedy for ${subject}`,
-    description: `${sentence(effect)}.`,
+    description: `${summary ? `${sentence(summary)}. ` : ""}Result: ${remedy.effect}.`,
     commands: () => detached,
   };
 }

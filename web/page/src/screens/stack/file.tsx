@@ -176,22 +176,26 @@ function Text({ stack, draft }: { stack: string; draft: Draft }) {
     <>
       {error && <Refusal text={error} />}
       <div class="workbench">
-        <div class="panel editor" ref={parent} />
+        <div class="text">
+          <div class="panel editor" ref={parent} />
+          <ul class="file-problems" aria-label="Problems of the file" aria-live="polite">
+            {problems.slice(0, MOST_PROBLEMS).map((problem, at) => (
+              <li key={at} class={problem.isError ? "refusal" : "note warning"}>
+                {isInText(problem) && (
+                  <button onClick={() => editor?.goTo(problem)}>Line {problem.line}</button>
+                )}{" "}
+                <Prose text={problem.file === "-" ? sentence(problem.text) : withLine(problem)} />
+              </li>
+            ))}
+          </ul>
+        </div>
         {mayDeploy() && (
           <aside>
-            <Variables needs={needs} additions={draft.additions} onChange={change} />
             <Files needs={needs} additions={draft.additions} onChange={change} />
+            <Variables needs={needs} additions={draft.additions} onChange={change} />
           </aside>
         )}
       </div>
-      <ul class="file-problems" aria-label="Problems of the file" aria-live="polite">
-        {problems.slice(0, MOST_PROBLEMS).map((problem, at) => (
-          <li key={at} class={problem.isError ? "refusal" : "note warning"}>
-            {isInText(problem) && <button onClick={() => editor?.goTo(problem)}>Line {problem.line}</button>}{" "}
-            <Prose text={problem.file === "-" ? sentence(problem.text) : withLine(problem)} />
-          </li>
-        ))}
-      </ul>
     </>
   );
 }

@@ -30,7 +30,7 @@ function stateOf({ path, isMount, isMissing }: Path, { files, volumes }: Additio
   const own = [...files].filter(([file]) => isAt(path, file));
   if (volumes.includes(path)) return "A volume, empty at first";
   if (own.length === 0 && ENV_FILES.includes(path))
-    return isMissing ? "Missing: paste its text above" : "The variables above";
+    return isMissing ? "Missing: paste its text below" : "The variables below";
   if (own.length === 0) return isMissing ? (isMount ? "Not on the nodes" : "Missing") : "Added";
   const size = bytes(own.reduce((sum, [, content]) => sum + content.length, 0));
   return `${counted(own.length, "file")}, ${size}${isMount ? ", mounted read-only" : ""}`;
