@@ -70,6 +70,11 @@ pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(
     if own().next().is_none() {
         return Ok(());
     }
+    check_ports(view, id, spec)
+}
+
+/// Fails if this service with domains, or another one, publishes a port on which nodes serve them.
+fn check_ports(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
     let own = spec.endpoint.ports.iter().map(|port| (port, &spec.annotations.name));
     let others = view.services().filter(|other| other.id != *id);
     let others = others.flat_map(|other| {
