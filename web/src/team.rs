@@ -133,10 +133,10 @@ impl Team {
 
     /// Returns the browser of a request that `peer` has sent.
     pub(crate) fn visitor(&self, headers: &HeaderMap, peer: Option<IpAddr>) -> Visitor {
-        let told = Visitor::of(headers);
-        let Some(host) = self.own_host.clone() else { return told };
+        let claimed = Visitor::of(headers);
+        let Some(host) = self.own_host.clone() else { return claimed };
         // No proxy of ours has checked the headers, and that of the team may have replaced the host.
-        Visitor { host, address: peer.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), ..told }
+        Visitor { host, address: peer.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), ..claimed }
     }
 
     /// Returns the permission for a request whose login is not verified yet.

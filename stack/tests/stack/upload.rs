@@ -41,7 +41,7 @@ fn service(lines: &str) -> String {
 }
 
 #[test]
-fn each_named_file_is_asked_for_and_none_is_read_from_this_machine() {
+fn each_named_file_is_requested_and_none_is_read_from_this_machine() {
     for (line, path) in [
         ("    env_file: /etc/passwd", "/etc/passwd"),
         ("    env_file: stack.env", "stack.env"),

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_provider_says_stays_text() {
+    async fn the_message_of_a_provider_stays_text() {
         let page = Refusal::of(&Status::unauthenticated("`<a>` & <img src=x>")).page("x\"><b");
         let page = page.into_body().collect().await.unwrap().to_bytes();
         let page = String::from_utf8_lossy(&page);
