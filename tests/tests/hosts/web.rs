@@ -115,7 +115,8 @@ fn the_interface_has_a_port_of_its_own_beside_a_proxy() {
         "service update -d --no-resolve-image --image demo:1 --entrypoint sleep --args 999 swarmd-ui",
     );
     assert!(broken.code == 0 && broken.err.contains("swarmctl service rollback swarmd-ui"), "{broken}");
-    h.ok("m1", "service rollback -d swarmd-ui");
+    // A task that is stopping could use up the invitation without an answer.
+    h.ok("m1", "service rollback -q swarmd-ui");
     until("the invitation still works", || accept(&link) == "204");
 
     // The team's proxy connects to a node, and may not pass on the host.
