@@ -72,9 +72,6 @@ pub use swarm_worker_core::observed::{Exit, Found, FoundState};
 pub use task_access::TaskAccess;
 pub use volume::{RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 
-use task_access::NoAccess;
-use volume::NoVolumes;
-
 /// Container runtime of a node.
 pub trait Executor: Send + Sync + 'static {
     /// Lists the containers of tasks on this node, running or not. Called once, before any other step, when the
@@ -83,14 +80,10 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Same as [`Executor::recover`], for the containers that users started on this node. Their tasks are
     /// [standalone](Task::is_standalone); a container that has ended can be started again.
-    fn recover_standalone(&self) -> BoxFuture<'_, Result<Vec<(TaskId, Found)>, ExecError>> {
-        Box::pin(std::future::ready(Ok(Vec::new())))
-    }
+    fn recover_standalone(&self) -> BoxFuture<'_, Result<Vec<(TaskId, Found)>, ExecError>>;
 
     /// Creates the files of a container that a user may start later, so that they can be read and changed before.
-    fn make_files<'a>(&'a self, _: &'a Task) -> BoxFuture<'a, Result<(), ExecError>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
+    fn make_files<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), ExecError>>;
 
     /// Pulls the image if necessary and creates the container, so that `start` is quick and unlikely to fail.
     /// The settings for `shutdown` (signal, grace period) are stored with the container.
@@ -101,37 +94,25 @@ pub trait Executor: Send + Sync + 'static {
     fn start<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<ContainerStatus, ExecError>>;
 
     /// Returns why a starting container does not count as running yet: it has no lease, or its program is not ready.
-    fn obstacle(&self, _task: TaskId) -> Option<String> {
-        None
-    }
+    fn obstacle(&self, task: TaskId) -> Option<String>;
 
     /// Returns the ports on which a task listens now; `None` if it does not run, or has no network.
-    fn listening(&self, _: &Task) -> Option<Listening> {
-        None
-    }
+    fn listening(&self, task: &Task) -> Option<Listening>;
 
     /// Returns the current state of a task's container; `None` if it does not exist, or its files were removed.
     fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError>;
 
     /// False if the files of an ended container were removed. Costs less than [`Executor::inspect`].
-    fn has_files(&self, _: TaskId) -> bool {
-        true
-    }
+    fn has_files(&self, task: TaskId) -> bool;
 
     /// Returns the settings of a task's container on this node; `None` if its templates cannot be expanded.
-    fn plan(&self, _: &Task) -> Option<ContainerPlan> {
-        None
-    }
+    fn plan(&self, task: &Task) -> Option<ContainerPlan>;
 
     /// Returns a receiver of the tasks whose program has started, or whose health has changed or was confirmed, from now on.
-    fn container_changes(&self) -> broadcast::Receiver<TaskId> {
-        broadcast::channel(1).1
-    }
+    fn container_changes(&self) -> broadcast::Receiver<TaskId>;
 
     /// Removes the writable layer of a container that has ended. Its log and volumes stay until [`Executor::remove`].
-    fn remove_files(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>> {
-        self.remove(task)
-    }
+    fn remove_files(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>>;
 
     /// Waits until a started container has ended; returns immediately if it has. `Fatal` if the container no
     /// longer exists because another program removed it.
@@ -147,60 +128,41 @@ pub trait Executor: Send + Sync + 'static {
     fn shutdown_with(
         &self,
         task: TaskId,
-        _signal: Option<i32>,
-        _grace: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Exit, ExecError>> {
-        self.shutdown(task)
-    }
+        signal: Option<i32>,
+        grace: Option<Duration>,
+    ) -> BoxFuture<'_, Result<Exit, ExecError>>;
 
     /// Removes the container, its root file system and its logs; kills it first if it still runs. Succeeds if
     /// it does not exist.
     fn remove(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>>;
 
     /// Sends a signal to a container's program.
-    fn signal(&self, task: TaskId, _signal: i32) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("send a signal to {task}: not supported on this node")))
-    }
+    fn signal(&self, task: TaskId, signal: i32) -> Result<(), ExecError>;
 
     /// Pauses a container's processes, or resumes them.
-    fn pause(&self, task: TaskId, _paused: bool) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("pause {task}: not supported on this node")))
-    }
+    fn pause(&self, task: TaskId, paused: bool) -> Result<(), ExecError>;
 
     /// Changes the limits of a running container.
-    fn limit(&self, task: TaskId, _: Limits, _: &StandaloneSettings) -> Result<(), ExecError> {
-        Err(ExecError::Fatal(format!("change the limits of {task}: not supported on this node")))
-    }
+    fn limit(&self, task: TaskId, limits: Limits, settings: &StandaloneSettings) -> Result<(), ExecError>;
 
     /// Returns a warning for each of these limits that this node cannot enforce.
-    fn unsupported(&self, _: Limits, _: &KernelLimits) -> Vec<String> {
-        Vec::new()
-    }
+    fn unsupported(&self, limits: Limits, others: &KernelLimits) -> Vec<String>;
 
     /// Returns the result of a container's health checks; `None` if it has none or was not checked yet.
-    fn health(&self, _task: TaskId) -> Option<HealthStatus> {
-        None
-    }
+    fn health(&self, task: TaskId) -> Option<HealthStatus>;
 
     /// Returns a receiver that is notified when the result of [`Executor::health`] may have changed.
-    fn health_changes(&self) -> watch::Receiver<u64> {
-        watch::channel(0).1
-    }
+    fn health_changes(&self) -> watch::Receiver<u64>;
 
     /// Starts another program in a task's container.
-    fn exec(&self, task: TaskId, _: ExecStart) -> BoxFuture<'_, Result<ExecSession, ExecError>> {
-        let err = format!("run a program in task {task}: not supported on this node");
-        Box::pin(std::future::ready(Err(ExecError::Fatal(err))))
-    }
+    fn exec(&self, task: TaskId, start: ExecStart) -> BoxFuture<'_, Result<ExecSession, ExecError>>;
 
     /// Returns the output of the container, oldest line first. The stream ends after the last stored line,
     /// or, with `follow`, when the container has ended or is removed.
     fn logs(&self, task: TaskId, options: LogOptions) -> BoxStream<'static, Result<LogLine, ExecError>>;
 
     /// Returns the access to the containers of running tasks: files, ports, processes.
-    fn tasks(&self) -> &dyn TaskAccess {
-        &NoAccess
-    }
+    fn tasks(&self) -> &dyn TaskAccess;
 
     /// Returns the access to the images of this node.
     fn images(&self) -> &dyn ImageService;
@@ -211,85 +173,59 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Makes a running container of `docker run` look up names at 127.0.0.11 if it is on a network with names, else at the
     /// host's servers.
-    fn use_node_names(&self, _: &Task, _has_names: bool) -> Result<(), ExecError> {
-        Ok(())
-    }
+    fn use_node_names(&self, task: &Task, has_names: bool) -> Result<(), ExecError>;
 
     /// Makes a running container of `docker run` look up names at these servers, or at the host's if there is none. No effect on
     /// one that uses 127.0.0.11.
-    fn use_resolvers(&self, _: &Task, _: &[std::net::IpAddr]) -> Result<(), ExecError> {
-        Ok(())
-    }
+    fn use_resolvers(&self, task: &Task, servers: &[std::net::IpAddr]) -> Result<(), ExecError>;
 
     /// Changes the addresses of these names in `/etc/hosts` of a running container of `docker run`.
-    fn put_hosts(&self, _: TaskId, _: &[HostName]) -> Result<(), ExecError> {
-        Ok(())
-    }
+    fn put_hosts(&self, task: TaskId, hosts: &[HostName]) -> Result<(), ExecError>;
 
     /// Returns the access to the volumes of this node.
-    fn volumes(&self) -> &dyn VolumeService {
-        &NoVolumes
-    }
+    fn volumes(&self) -> &dyn VolumeService;
 
     /// Returns the leases of this node's containers; `None` if this runtime has none.
-    fn leases(&self) -> Option<&dyn LeaseService> {
-        None
-    }
+    fn leases(&self) -> Option<&dyn LeaseService>;
 
     /// Returns the properties of the machine: host name, platform, resources, limits that it cannot enforce.
     fn describe(&self) -> BoxFuture<'_, NodeDescription>;
 
     /// Returns the time and the disk usage of the machine.
-    fn machine_state(&self) -> Result<MachineState, ExecError> {
-        Err(ExecError::Fatal("read the machine state: not supported on this node".into()))
-    }
+    fn machine_state(&self) -> Result<MachineState, ExecError>;
 
     /// Returns the security modules that containers get: `apparmor`, `selinux`.
-    fn security_modules(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn security_modules(&self) -> Vec<String>;
 
     /// Returns the names of the devices that the machine describes for the Container Device Interface.
-    fn cdi_devices(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn cdi_devices(&self) -> Vec<String>;
 
     /// Returns the collectors of the log drivers that containers have used since the daemon started.
-    fn log_collectors(&self) -> Vec<CollectorState> {
-        Vec::new()
-    }
+    fn log_collectors(&self) -> Vec<CollectorState>;
 
     /// Sets the id of this node in the cluster, for placeholders and labels.
     fn set_node(&self, node: NodeId);
 
     /// Sets the source of images that no registry has.
-    fn set_other_nodes(&self, _: Arc<dyn OtherNodes>) {}
+    fn set_other_nodes(&self, others: Arc<dyn OtherNodes>);
 
     /// Stores secrets and configs for tasks that are prepared later. They are kept in memory only.
-    fn put_data(&self, _: Vec<Arc<DataObject>>) {}
+    fn put_data(&self, data: Vec<Arc<DataObject>>);
 
     /// Drops secrets and configs that no task needs any more.
-    fn drop_data(&self, _: &[DataId]) {}
+    fn drop_data(&self, ids: &[DataId]);
 
     /// Returns the error of the disk as in [`describe`](Self::describe), and its changes.
-    fn disk_error(&self) -> watch::Receiver<String> {
-        watch::channel(String::new()).1
-    }
+    fn disk_error(&self) -> watch::Receiver<String>;
 
     /// Returns the disk pressure as in [`describe`](Self::describe), and its changes.
-    fn disk_pressure(&self) -> watch::Receiver<String> {
-        watch::channel(String::new()).1
-    }
+    fn disk_pressure(&self) -> watch::Receiver<String>;
 
     /// Returns what the machine has at the source of a bind mount; none if that is unknown. May wait for a file server.
-    fn survey_path<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<PathReport>> {
-        Box::pin(async { None })
-    }
+    fn survey_path<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Option<PathReport>>;
 
     /// Maintains the machine for as long as the daemon runs. Never returns.
-    fn keep_up(&self) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::pending())
-    }
+    fn keep_up(&self) -> BoxFuture<'_, ()>;
 }
 
 /// Current state of a task's container.

@@ -4,32 +4,28 @@
 //! It outlives the agent that uses it, as real containers do: passing it to another agent simulates a restart
 //! of the daemon.
 
+mod executor;
 mod images;
 mod layers;
 mod leases;
 mod networks;
+mod task_access;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt};
-use swarm_types::container;
 use swarm_types::container::health::{HealthState, HealthStatus};
-use swarm_types::id::{NodeId, TaskId};
+use swarm_types::id::TaskId;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::placement::Platform;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::task::{ContainerStatus, Task};
 use tokio::sync::watch;
 
-use crate::executor::{
-    ExecError, Executor, Exit, Found, FoundState, ImageInfo, ImageService, LeaseService, LogLine, LogOptions,
-    LogStream, NetworkService, OtherNodes,
-};
+use crate::executor::{ExecError, Exit, FoundState, ImageInfo, LogLine, LogStream, OtherNodes};
 
 pub use leases::FakeLeases;
 pub use networks::FakeNetworks;
@@ -276,198 +272,5 @@ impl Inner {
         }
         let pid = if self.containers[&task.id].state == FoundState::Running { pid } else { 0 };
         Ok(ContainerStatus { container_id: task.id.to_string(), pid, ..ContainerStatus::default() })
-    }
-}
-
-impl Executor for FakeExecutor {
-    fn set_node(&self, _: NodeId) {}
-    fn describe(&self) -> BoxFuture<'_, NodeDescription> {
-        async {
-            let network = self.networks.status().borrow().description.clone();
-            NodeDescription { network, ..self.lock().description.clone() }
-        }
-        .boxed()
-    }
-
-    fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
-        self.change(|inner| inner.other_nodes = Some(others));
-    }
-
-    fn recover(&self) -> BoxFuture<'_, Result<Vec<(TaskId, Found)>, ExecError>> {
-        let found = |(id, c): (&TaskId, &FakeContainer)| {
-            let container = ContainerStatus { container_id: id.to_string(), ..ContainerStatus::default() };
-            (*id, Found { container, state: c.state.clone() })
-        };
-        let of_cluster = |(_, c): &(&TaskId, &FakeContainer)| !c.task.is_standalone();
-        async move { Ok(self.lock().containers.iter().filter(of_cluster).map(found).collect()) }.boxed()
-    }
-
-    fn inspect(&self, task: TaskId) -> Result<Option<crate::executor::Inspected>, ExecError> {
-        let Some(FakeContainer { state, starts, health, .. }) = self.lock().containers.get(&task).cloned()
-        else {
-            return Ok(None);
-        };
-        let container =
-            ContainerStatus { container_id: task.to_string(), health, ..ContainerStatus::default() };
-        let started = swarm_types::time::Timestamp(starts.into());
-        Ok(Some(crate::executor::Inspected { found: Found { container, state }, started, stop_signal: 15 }))
-    }
-    fn recover_standalone(&self) -> BoxFuture<'_, Result<Vec<(TaskId, Found)>, ExecError>> {
-        let found = |(id, c): (&TaskId, &FakeContainer)| {
-            (*id, Found { container: ContainerStatus::default(), state: c.state.clone() })
-        };
-        let of_users = |(_, c): &(&TaskId, &FakeContainer)| c.task.is_standalone();
-        async move { Ok(self.lock().containers.iter().filter(of_users).map(found).collect()) }.boxed()
-    }
-
-    fn make_files<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), ExecError>> {
-        async move { self.script_of(task).files_error.map_or(Ok(()), Err) }.boxed()
-    }
-
-    fn health(&self, task: TaskId) -> Option<HealthStatus> {
-        self.lock().containers.get(&task)?.health.clone()
-    }
-
-    fn health_changes(&self) -> watch::Receiver<u64> {
-        self.changes.subscribe()
-    }
-
-    fn prepare<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), ExecError>> {
-        async move {
-            let script = self.script_of(task);
-            self.pause(script.prepare_takes).await;
-            if let Some(e) = script.prepare_error {
-                return Err(e);
-            }
-            let new = FakeContainer {
-                state: FoundState::Created,
-                starts: 0,
-                is_paused: false,
-                log: vec![],
-                health: None,
-                task: Arc::new(task.clone()),
-            };
-            self.change(|inner| {
-                inner.containers.entry(task.id).or_insert(new);
-            });
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn start<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<ContainerStatus, ExecError>> {
-        async move {
-            let script = self.script_of(task);
-            self.pause(script.start_takes).await;
-            if let Some(e) = script.start_error {
-                return Err(e);
-            }
-            self.change(|inner| inner.start(task, &script))
-        }
-        .boxed()
-    }
-
-    fn wait(&self, task: TaskId) -> BoxFuture<'_, Result<Exit, ExecError>> {
-        async move {
-            let known = self.lock().containers.get(&task).map(|c| Arc::clone(&c.task));
-            let exits = known.and_then(|task| self.script_of(&task).exits);
-            let by_itself = async {
-                match exits {
-                    Some((after, code)) => {
-                        tokio::time::sleep(after).await;
-                        self.exit(task, code);
-                    }
-                    None => std::future::pending().await,
-                }
-            };
-            let ended = self.until(|inner| match inner.containers.get(&task) {
-                None => Some(Err(ExecError::Fatal("container is gone".into()))),
-                Some(FakeContainer { state: FoundState::Exited(exit), .. }) => Some(Ok(exit.clone())),
-                Some(_) => None,
-            });
-            tokio::pin!(ended);
-            tokio::select! {
-                exit = &mut ended => exit,
-                () = by_itself => ended.await,
-            }
-        }
-        .boxed()
-    }
-
-    fn shutdown(&self, task: TaskId) -> BoxFuture<'_, Result<Exit, ExecError>> {
-        async move {
-            let known = self.lock().containers.get(&task).map(|c| Arc::clone(&c.task));
-            let Some(known) = known else { return Ok(Exit::default()) };
-            let spec = &known.spec.container;
-            let grace = spec.stop_grace_period.unwrap_or(swarm_types::defaults::STOP_GRACE_PERIOD);
-            let takes = self.script_of(&known).stop_takes;
-            self.pause(takes.min(grace)).await;
-            let asked = container::signal::number(&spec.stop_signal).unwrap_or(15);
-            let code = 128 + if takes > grace { 9 } else { asked };
-            self.exit(task, code);
-            Ok(match self.lock().containers.get(&task).map(|c| c.state.clone()) {
-                Some(FoundState::Exited(exit)) => exit,
-                _ => Exit::default(),
-            })
-        }
-        .boxed()
-    }
-
-    fn pause(&self, task: TaskId, paused: bool) -> Result<(), ExecError> {
-        self.lock().containers.entry(task).and_modify(|container| container.is_paused = paused);
-        Ok(())
-    }
-
-    fn remove(&self, task: TaskId) -> BoxFuture<'_, Result<(), ExecError>> {
-        async move {
-            self.pause(Duration::ZERO).await;
-            self.vanish(task);
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn logs(&self, task: TaskId, options: LogOptions) -> BoxStream<'static, Result<LogLine, ExecError>> {
-        let LogOptions { since, stdout, stderr, .. } = options;
-        let wanted = move |line: &LogLine| {
-            line.at_ns / 1_000_000 >= since.0
-                && match line.stream {
-                    LogStream::Stdout => stdout,
-                    LogStream::Stderr => stderr,
-                }
-        };
-        let inner = Arc::clone(&self.inner);
-        let mut changes = self.changes.subscribe();
-        async_stream::stream! {
-            let (lines, mut more) = lock(&inner).lines(task, 0);
-            let mut seen = lines.len();
-            let lines: Vec<LogLine> = lines.into_iter().filter(&wanted).collect();
-            let tail = options.tail.and_then(|tail| usize::try_from(tail).ok()).unwrap_or(usize::MAX);
-            for line in lines.iter().skip(lines.len().saturating_sub(tail)) {
-                yield Ok(line.clone());
-            }
-            while options.follow && more {
-                if changes.changed().await.is_err() {
-                    break;
-                }
-                let (lines, still) = lock(&inner).lines(task, seen);
-                seen += lines.len();
-                more = still;
-                for line in lines.into_iter().filter(&wanted) {
-                    yield Ok(line);
-                }
-            }
-        }
-        .boxed()
-    }
-
-    fn leases(&self) -> Option<&dyn LeaseService> {
-        Some(&self.leases)
-    }
-    fn images(&self) -> &dyn ImageService {
-        self
-    }
-    fn networks(&self) -> &dyn NetworkService {
-        &self.networks
     }
 }

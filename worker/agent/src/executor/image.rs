@@ -81,19 +81,13 @@ pub trait ImageService: Send + Sync {
     /// Returns the current digest and platforms of an image from its registry; empty if the image is on this
     /// node and does not come from a registry. Fails if the registry does not answer, or if neither the
     /// registry nor this node has the image.
-    fn look(&self, reference: String, auth: Option<RegistryAuth>) -> BoxFuture<'_, Result<Known, ExecError>> {
-        let _unknown_here = (reference, auth);
-        Box::pin(std::future::ready(Ok(Known::default())))
-    }
+    fn look(&self, reference: String, auth: Option<RegistryAuth>) -> BoxFuture<'_, Result<Known, ExecError>>;
     /// Returns the tags that the registry has of a repository.
     fn tags(
         &self,
         repository: String,
         auth: Option<RegistryAuth>,
-    ) -> BoxFuture<'_, Result<Vec<String>, ExecError>> {
-        let _unknown_here = (repository, auth);
-        Box::pin(std::future::ready(Ok(Vec::new())))
-    }
+    ) -> BoxFuture<'_, Result<Vec<String>, ExecError>>;
     /// Removes a tag, and the image with its last tag. `reference` may be an id or a prefix of one; `force`
     /// removes an image that a container uses or that has several tags. Returns the removed tags and images
     /// in Docker's format (`Untagged: …`, `Deleted: …`).

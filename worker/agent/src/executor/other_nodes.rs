@@ -16,9 +16,7 @@ pub trait OtherNodes: Send + Sync + 'static {
         request: FindImageSourceRequest,
     ) -> BoxFuture<'_, Result<FindImageSourceResponse, ExecError>>;
     /// Returns the result of the build step with this digest, from a node that an admin has marked for building.
-    fn find_build_step(&self, _step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>> {
-        Box::pin(std::future::ready(Ok(FindBuildStepResponse::default())))
-    }
+    fn find_build_step(&self, step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>>;
     /// Connects to a node that the leader has named.
     fn connect(&self, source: SourceNode) -> BoxFuture<'_, Result<Box<dyn LayerReader>, ExecError>>;
     /// Fetches the image of a task through the leader, named as in its spec, as an archive for
@@ -26,9 +24,7 @@ pub trait OtherNodes: Send + Sync + 'static {
     /// the image with this name from the archive.
     fn fetch_image(&self, image: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>>;
     /// Returns the cluster's login for the registry of the image; `None` if there is none.
-    fn registry_login(&self, _image: String) -> BoxFuture<'_, Result<Option<RegistryAuth>, ExecError>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    fn registry_login(&self, image: String) -> BoxFuture<'_, Result<Option<RegistryAuth>, ExecError>>;
     /// Lists the images that services of the cluster need, named as in their specs.
     fn service_images(&self) -> BoxFuture<'_, Result<Vec<String>, ExecError>>;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::BoxStream;
 pub use swarm_proto::v1::{SaveMethod, SaveProgress, SavedVolume};
 use swarm_types::meta::Labels;
 
@@ -136,39 +136,4 @@ pub enum SaveEvent {
     Saved(SavedVolume),
     /// A command after the backup has failed.
     Warning(String),
-}
-
-/// Implementation for nodes without volumes: nothing can be saved.
-pub(super) struct NoSavedVolumes;
-
-fn no_copies<T>() -> Result<T, ExecError> {
-    Err(ExecError::Fatal("save a volume: this node has no volumes".into()))
-}
-
-impl SavedVolumes for NoSavedVolumes {
-    fn save(&self, _: SaveVolumes) -> BoxStream<'static, Result<SaveEvent, ExecError>> {
-        stream::iter([no_copies()]).boxed()
-    }
-    fn restore(&self, _: RestoreVolume) -> BoxStream<'static, Result<SaveProgress, ExecError>> {
-        stream::iter([no_copies()]).boxed()
-    }
-    fn check(&self, _: Repository, _: String) -> BoxStream<'static, Result<SaveProgress, ExecError>> {
-        let why = "test the copy of a volume: this node has no volumes";
-        stream::iter([Err(ExecError::Temporary(why.into()))]).boxed()
-    }
-    fn list(&self, _: Repository, _: bool) -> BoxFuture<'_, Result<Contents, ExecError>> {
-        Box::pin(std::future::ready(no_copies()))
-    }
-    fn remove(&self, _: RemoveCopies) -> BoxFuture<'_, Result<u64, ExecError>> {
-        Box::pin(std::future::ready(no_copies()))
-    }
-    fn unlock(&self, _: Repository) -> BoxFuture<'_, Result<Vec<String>, ExecError>> {
-        Box::pin(std::future::ready(no_copies()))
-    }
-    fn put_backup(&self, _: Repository, _: BackupFile) -> BoxFuture<'_, Result<(), ExecError>> {
-        Box::pin(std::future::ready(no_copies()))
-    }
-    fn fetch_backup(&self, _: Repository, _: Option<String>) -> BoxFuture<'_, Result<BackupFile, ExecError>> {
-        Box::pin(std::future::ready(no_copies()))
-    }
 }

@@ -56,19 +56,13 @@ pub trait TaskAccess: Send + Sync {
     fn usage(&self) -> BoxFuture<'_, Result<NodeUsage, ExecError>>;
 
     /// Returns the resource usage of the whole machine.
-    fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>> {
-        no_access()
-    }
+    fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>>;
 
     /// Returns the usage of the last day, if this node keeps it.
-    fn history(&self) -> Option<&UsageHistory> {
-        None
-    }
+    fn history(&self) -> Option<&UsageHistory>;
 
     /// Returns the number of operations since the start of the daemon.
-    fn work(&self) -> Work {
-        Work::default()
-    }
+    fn work(&self) -> Work;
 }
 
 /// Connection to a program in a container.
@@ -217,40 +211,4 @@ pub struct Work {
     pub health_checks: u64,
     /// Number of health checks that failed.
     pub failed_health_checks: u64,
-}
-
-/// Implementation for executors without containers: every call fails, except that the usage is empty.
-pub struct NoAccess;
-
-fn no_access<T: Send + 'static>() -> BoxFuture<'static, Result<T, ExecError>> {
-    Box::pin(std::future::ready(Err(ExecError::Fatal("access a task: not supported on this node".into()))))
-}
-
-impl TaskAccess for NoAccess {
-    fn open_port(&self, _: TaskId, _: u16, _: bool) -> BoxFuture<'_, Result<PortConnection, ExecError>> {
-        no_access()
-    }
-    fn read_files(&self, _: TaskId, _: ReadFiles) -> BoxFuture<'_, Result<Option<FoundFiles>, ExecError>> {
-        no_access()
-    }
-    fn write_files(
-        &self,
-        _: TaskId,
-        _: WriteFiles,
-        _: ArchiveStream,
-    ) -> BoxFuture<'_, Result<bool, ExecError>> {
-        no_access()
-    }
-    fn changed_files(&self, _: TaskId) -> BoxFuture<'_, Result<Vec<ChangedFile>, ExecError>> {
-        no_access()
-    }
-    fn processes(&self, _: TaskId) -> BoxFuture<'_, Result<Vec<Process>, ExecError>> {
-        no_access()
-    }
-    fn process_table(&self, _: TaskId, _: Vec<String>) -> BoxFuture<'_, Result<ProcessTable, ExecError>> {
-        no_access()
-    }
-    fn usage(&self) -> BoxFuture<'_, Result<NodeUsage, ExecError>> {
-        Box::pin(std::future::ready(Ok(NodeUsage::default())))
-    }
 }

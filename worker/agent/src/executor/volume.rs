@@ -13,7 +13,7 @@ use swarm_types::volume::VolumeSpec;
 use swarm_types::volume::snapshot::VolumeSnapshot;
 
 use super::ExecError;
-use super::saved_volume::{NoSavedVolumes, SavedVolumes};
+use super::saved_volume::SavedVolumes;
 use super::snapshot::SnapshotService;
 use crate::standalone::Refusal;
 
@@ -33,37 +33,25 @@ pub trait VolumeService: Send + Sync {
     /// The mark cannot be written to the disk.
     fn keep(&self, task: TaskId) -> Result<(), ExecError>;
     /// Detaches the volumes from the cluster that this node leaves, so that another one can use their data.
-    fn leave_cluster(&self) {}
+    fn leave_cluster(&self);
     /// Returns the access to snapshots; none if this node can have none.
-    fn snapshots(&self) -> Option<&dyn SnapshotService> {
-        None
-    }
+    fn snapshots(&self) -> Option<&dyn SnapshotService>;
     /// Opens a volume for copying it to another node.
     fn reader(&self, name: String) -> Box<dyn VolumeReader>;
     /// Opens a directory of the host for copying it into the volume that `start` describes.
-    fn directory_reader(&self, _directory: PathBuf, _start: VolumeStart) -> Box<dyn VolumeReader> {
-        Box::new(NoVolumes)
-    }
+    fn directory_reader(&self, directory: PathBuf, start: VolumeStart) -> Box<dyn VolumeReader>;
     /// Returns the disk space in bytes that a copy of a directory of the host needs.
-    fn directory_size(&self, _directory: PathBuf) -> BoxFuture<'_, Result<u64, ExecError>> {
-        Box::pin(std::future::ready(Ok(0)))
-    }
+    fn directory_size(&self, directory: PathBuf) -> BoxFuture<'_, Result<u64, ExecError>>;
     /// Prepares a copy from another node.
     fn writer(&self) -> Box<dyn VolumeWriter>;
     /// Reads all files of a volume, to compare it with a copy; `None` if there is none with this name.
     fn digest(&self, name: String) -> BoxFuture<'_, Result<Option<VolumeContent>, ExecError>>;
     /// Returns the free space in bytes for volumes; 0: not known.
-    fn free_bytes(&self) -> u64 {
-        0
-    }
+    fn free_bytes(&self) -> u64;
     /// Returns the state of the pool; `None` if this node has none.
-    fn pool(&self) -> Option<PoolState> {
-        None
-    }
+    fn pool(&self) -> Option<PoolState>;
     /// Returns the access to copies in repositories.
-    fn saved(&self) -> &dyn SavedVolumes {
-        &NoSavedVolumes
-    }
+    fn saved(&self) -> &dyn SavedVolumes;
 }
 
 /// Snapshots that a [`VolumeReader`] uses.
@@ -228,54 +216,4 @@ pub struct VolumeContent {
     pub files: u64,
     /// Total length of its files in bytes.
     pub bytes: u64,
-}
-
-/// Implementation for nodes without volumes: the list is empty, and nothing can be copied.
-pub struct NoVolumes;
-
-impl VolumeReader for NoVolumes {
-    fn choose(&mut self, _: ReadSnapshots) {}
-    fn pass(&mut self, _: bool) -> BoxFuture<'_, Result<Option<VolumeReading>, ExecError>> {
-        no_volumes()
-    }
-}
-
-impl VolumeWriter for NoVolumes {
-    fn clone_base(&mut self, _: VolumeStart) -> BoxFuture<'_, Result<bool, ExecError>> {
-        no_volumes()
-    }
-    fn pass(&mut self, _: VolumeStart, _: VolumeStream) -> BoxFuture<'_, Result<VolumeContent, ExecError>> {
-        no_volumes()
-    }
-    fn put(&mut self) -> BoxFuture<'_, Result<(), ExecError>> {
-        no_volumes()
-    }
-}
-
-fn no_volumes<T: Send + 'static>() -> BoxFuture<'static, Result<T, ExecError>> {
-    Box::pin(std::future::ready(Err(ExecError::Fatal("copy a volume: this node has no volumes".into()))))
-}
-
-impl VolumeService for NoVolumes {
-    fn list(&self, _: Option<String>, _: bool) -> BoxFuture<'_, Result<Vec<VolumeInfo>, ExecError>> {
-        Box::pin(std::future::ready(Ok(Vec::new())))
-    }
-    fn create(&self, _: VolumeSpec) -> Result<(), Refusal> {
-        Err(Refusal::Failed("create a volume: this node has no volumes".into()))
-    }
-    fn remove(&self, _: RemoveVolume) -> BoxFuture<'_, Result<(), ExecError>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-    fn keep(&self, _: TaskId) -> Result<(), ExecError> {
-        Ok(())
-    }
-    fn reader(&self, _: String) -> Box<dyn VolumeReader> {
-        Box::new(NoVolumes)
-    }
-    fn writer(&self) -> Box<dyn VolumeWriter> {
-        Box::new(NoVolumes)
-    }
-    fn digest(&self, _: String) -> BoxFuture<'_, Result<Option<VolumeContent>, ExecError>> {
-        no_volumes()
-    }
 }

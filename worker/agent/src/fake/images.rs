@@ -11,7 +11,7 @@ use crate::executor::image::{
     PruneImagesResponse, PullStep, SearchedImage,
 };
 use crate::executor::layer::LayerStore;
-use crate::executor::{ArchiveStream, ExecError, ImageInfo, ImageService, RegistryAuth};
+use crate::executor::{ArchiveStream, ExecError, ImageInfo, ImageService, Known, RegistryAuth};
 
 fn unsupported<T>(action: &str) -> Result<T, ExecError> {
     Err(ExecError::Fatal(format!("{action}: a simulated node cannot do this")))
@@ -29,6 +29,14 @@ impl ImageService for FakeExecutor {
             Ok(vec![self.add_image(text.trim())])
         }
         .boxed()
+    }
+
+    fn look(&self, _: String, _: Option<RegistryAuth>) -> BoxFuture<'_, Result<Known, ExecError>> {
+        Box::pin(std::future::ready(Ok(Known::default())))
+    }
+
+    fn tags(&self, _: String, _: Option<RegistryAuth>) -> BoxFuture<'_, Result<Vec<String>, ExecError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {

@@ -90,6 +90,7 @@ async fn receive(
 mod tests {
     use futures::future::BoxFuture;
     use swarm_types::time::Timestamp;
+    use swarm_worker_agent::executor::RegistryAuth;
     use swarm_worker_agent::executor::layer::{
         FindBuildStepResponse, FindImageSourceRequest, FindImageSourceResponse, LayerReader, LayerStore,
     };
@@ -110,6 +111,10 @@ mod tests {
     }
 
     impl OtherNodes for Cluster {
+        fn registry_login(&self, _image: String) -> BoxFuture<'_, Result<Option<RegistryAuth>, ExecError>> {
+            Box::pin(std::future::ready(Ok(None)))
+        }
+
         fn find_build_step(&self, step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>> {
             let result = self.builder.step_result(&step);
             let source = result.as_ref().map(|_| SourceNode::default());

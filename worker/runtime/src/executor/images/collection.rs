@@ -187,6 +187,8 @@ mod tests {
     use std::fs::File;
 
     use futures::future::BoxFuture;
+    use swarm_worker_agent::executor::RegistryAuth;
+    use swarm_worker_agent::executor::layer::FindBuildStepResponse;
     use swarm_worker_agent::executor::layer::{
         FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
     };
@@ -207,6 +209,14 @@ mod tests {
     /// Managers whose services need these images.
     struct Managers(Result<Vec<String>, ()>);
     impl OtherNodes for Managers {
+        fn find_build_step(&self, _step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>> {
+            Box::pin(std::future::ready(Ok(FindBuildStepResponse::default())))
+        }
+
+        fn registry_login(&self, _image: String) -> BoxFuture<'_, Result<Option<RegistryAuth>, ExecError>> {
+            Box::pin(std::future::ready(Ok(None)))
+        }
+
         fn find_source(
             &self,
             _: FindImageSourceRequest,

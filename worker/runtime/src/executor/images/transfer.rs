@@ -181,6 +181,8 @@ mod tests {
 
     use futures::future::BoxFuture;
     use swarm_worker_agent::executor::ArchiveStream;
+    use swarm_worker_agent::executor::RegistryAuth;
+    use swarm_worker_agent::executor::layer::FindBuildStepResponse;
     use swarm_worker_agent::executor::layer::{FindImageSourceResponse, LayerReader, LayerStore, Presence};
 
     use super::*;
@@ -196,6 +198,14 @@ mod tests {
     }
 
     impl OtherNodes for Leader {
+        fn find_build_step(&self, _step: String) -> BoxFuture<'_, Result<FindBuildStepResponse, ExecError>> {
+            Box::pin(std::future::ready(Ok(FindBuildStepResponse::default())))
+        }
+
+        fn registry_login(&self, _image: String) -> BoxFuture<'_, Result<Option<RegistryAuth>, ExecError>> {
+            Box::pin(std::future::ready(Ok(None)))
+        }
+
         fn find_source(
             &self,
             request: FindImageSourceRequest,
