@@ -133,7 +133,7 @@ mod tests {
     use swarm_manager_server::monitoring::counts::{ClusterCounts, ServiceCount};
     use swarm_types::time::Timestamp;
     use swarm_worker_agent::executor::task_access::{OperationCount, TaskUsage, UsageDetails, Work};
-    use swarm_worker_agent::usage_history::Counters;
+    use swarm_worker_agent::executor::usage::Counters;
 
     use super::*;
 

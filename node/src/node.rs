@@ -304,7 +304,7 @@ impl Node {
 
     /// True if new standalone containers get user namespaces.
     pub(crate) fn has_user_namespaces(&self) -> bool {
-        swarm_worker_agent::user_namespaces::are_on(self.machine.state.path())
+        swarm_worker_agent::executor::user_namespaces::are_on(self.machine.state.path())
     }
 
     /// Returns the cluster's tasks on this machine.

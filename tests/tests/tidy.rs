@@ -44,6 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "types",
             "sys",
+            "proto",
             "worker/core",
             "worker/agent",
             "worker/network/dns",

@@ -7,7 +7,7 @@ use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::executor::task_access::TaskUsage;
-use swarm_worker_agent::usage_history::Counters;
+use swarm_worker_agent::executor::usage::Counters;
 
 use super::exposition::{Kind, Labels, Page, as_name};
 

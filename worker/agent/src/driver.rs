@@ -289,9 +289,10 @@ impl Driver {
             }
             Event::Cluster(view) => {
                 let spread = view.spread;
-                if let Err(e) =
-                    crate::user_namespaces::store(&self.agent.settings.state_dir, view.user_namespaces)
-                {
+                if let Err(e) = crate::executor::user_namespaces::store(
+                    &self.agent.settings.state_dir,
+                    view.user_namespaces,
+                ) {
                     tracing::warn!(error = %e, "cannot store the user namespace setting");
                 }
                 self.managers.learn(&view.managers);

@@ -16,10 +16,12 @@
 //! | `saved_volume.rs` | [`SavedVolumes`](saved_volume::SavedVolumes) | [`VolumeService::saved`] |
 //! | `snapshot.rs` | [`SnapshotService`](snapshot::SnapshotService) | [`VolumeService::snapshots`] |
 //! | `task_access.rs` | [`TaskAccess`]: files, ports and processes of running containers | [`Executor::tasks`] |
+//! | `usage.rs` | [`UsageHistory`](usage::UsageHistory) | [`TaskAccess::history`] |
 //! | `exec.rs` | programs that users start in a container | [`Executor::exec`] |
 //! | `log.rs` | output of a container | [`Executor::logs`] |
 //! | `lease.rs` | [`LeaseService`] | [`Executor::leases`] |
 //! | `other_nodes.rs` | [`OtherNodes`], which the agent implements | |
+//! | `user_namespaces.rs` | a setting that the agent stores and the runtime reads | |
 //!
 //! All steps are idempotent: after a restart of the daemon, the agent repeats the one that was in progress. Each may
 //! be dropped before it is complete, because the task has to stop; `remove` later cleans up whatever a dropped step
@@ -31,8 +33,11 @@ pub mod layer;
 pub mod saved_volume;
 pub mod snapshot;
 pub mod task_access;
+pub mod usage;
+pub mod user_namespaces;
 pub mod volume;
 
+mod error;
 mod exec;
 mod lease;
 mod log;
@@ -59,6 +64,7 @@ use swarm_types::volume::directory::PathReport;
 use swarm_worker_core::container::ContainerPlan;
 use tokio::sync::{broadcast, watch};
 
+pub use error::{ExecError, Missing, Refusal};
 pub use exec::{ExecInput, ExecOutput, ExecSession, ExecStart};
 pub use image::{ArchiveStream, ImageInfo, ImageService, Known};
 pub use lease::LeaseService;
@@ -275,29 +281,4 @@ pub struct MachineState {
     pub memory_bytes: u64,
     /// Memory that programs can get.
     pub free_memory_bytes: u64,
-}
-
-/// Error of an operation, as far as the agent's core needs to distinguish it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ExecError {
-    /// Another attempt may succeed soon.
-    #[error("{0}")]
-    Temporary(String),
-    /// Further attempts are useless. The text becomes the task's error for the user.
-    #[error("{0}")]
-    Fatal(String),
-    /// The same as `Fatal`, for something that other nodes may have.
-    #[error("{1}")]
-    Missing(Missing, String),
-}
-
-/// Object that this node does not have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
-    /// The device of a reserved GPU. It may come later in a boot, so a task waits for it.
-    Gpu,
-    /// Source of a bind mount.
-    BindSource,
-    /// Image.
-    Image,
 }

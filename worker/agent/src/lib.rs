@@ -25,12 +25,10 @@ mod task_states;
 pub mod dial;
 pub mod event_log;
 pub mod journal;
-pub mod network_records;
 pub mod standalone;
 pub mod status;
 pub mod task_containers;
-pub mod usage_history;
-pub mod user_namespaces;
+pub mod usage_collector;
 
 #[cfg(feature = "testing")]
 pub mod fake;

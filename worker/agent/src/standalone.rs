@@ -32,43 +32,16 @@ use tokio::task::JoinSet;
 
 pub use container::{Container, State, restart_in, restart_out};
 pub use link::Link;
-pub use network::wish;
 pub use wait::Until;
 
 use crate::event_log::EventLog;
-use crate::executor::{ExecError, Executor};
+use crate::executor::{Executor, Refusal};
 use record::Records;
 
 /// Number of removed containers whose exit codes are kept, for clients that still wait for them.
 const REMEMBERED: usize = 1024;
 /// Longest wait until the end of a stopped container is recorded.
 const SETTLES: Duration = Duration::from_secs(10);
-
-/// Error of a request, with Docker's message.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// The container or image does not exist.
-    #[error("{0}")]
-    Missing(String),
-    /// The container's state does not allow the request, or its name is in use.
-    #[error("{0}")]
-    Conflict(String),
-    /// The request is invalid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The request is not permitted.
-    #[error("{0}")]
-    Forbidden(String),
-    /// The node failed to perform the request.
-    #[error("{0}")]
-    Failed(String),
-}
-
-impl From<ExecError> for Refusal {
-    fn from(error: ExecError) -> Self {
-        Refusal::Failed(error.to_string())
-    }
-}
 
 /// Result of a container that ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -20,8 +20,8 @@ use swarm_worker_core::step::is_oom_kill;
 use tokio::sync::watch;
 
 use crate::event_log::{EventLog, Subject, health_event};
-use crate::executor::{Executor, FoundState, Inspected};
-use crate::standalone::{Container, Refusal};
+use crate::executor::{Executor, FoundState, Inspected, Refusal};
+use crate::standalone::Container;
 
 /// Longest wait for an agent that is loading its containers.
 const LOAD_LIMIT: Duration = Duration::from_secs(5);

@@ -23,5 +23,6 @@ mod resolv_conf;
 mod sys;
 #[cfg(test)]
 mod testing;
+mod usage_history;
 mod user_namespace;
 mod walk;

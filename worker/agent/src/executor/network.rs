@@ -20,8 +20,8 @@ use tokio::sync::watch;
 
 pub use swarm_worker_core::networks::NetworkStatus;
 
+use super::Refusal;
 use super::{ExecError, LogLine, LogOptions};
-use crate::standalone::Refusal;
 
 /// Number of requests to the domains of a service. It begins at zero with the process that answers them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -170,6 +170,21 @@ pub struct Connect {
     pub addrs: Vec<IpAddr>,
     /// Additional DNS names; other containers may have the same.
     pub aliases: Vec<String>,
+}
+
+impl Connect {
+    /// Returns the request to connect a container to one of its networks. Other containers find it by its name,
+    /// host name and aliases.
+    pub fn of(task: &Task, place: &AttachmentSpec, namespace: PathBuf) -> Connect {
+        let name = task.service_annotations.name.clone();
+        let mut aliases = place.aliases.clone();
+        let hostname = &task.spec.container.hostname;
+        let is_known = aliases.iter().chain([&name]).any(|known| known.eq_ignore_ascii_case(hostname));
+        if !is_known && swarm_types::valid::aliases(std::slice::from_ref(hostname)).is_ok() {
+            aliases.push(hostname.clone());
+        }
+        Connect { network: place.network.to_string(), name, namespace, addrs: place.addrs.clone(), aliases }
+    }
 }
 
 /// Connection of a container that is not a task to a network.

@@ -10,8 +10,8 @@ use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 use tokio::net::{TcpStream, UdpSocket};
 
+use super::usage::{Counters, UsageHistory};
 use super::{ArchiveStream, ExecError};
-use crate::usage_history::{Counters, UsageHistory};
 
 /// Operations in running containers.
 pub trait TaskAccess: Send + Sync {
@@ -59,7 +59,7 @@ pub trait TaskAccess: Send + Sync {
     fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>>;
 
     /// Returns the usage of the last day, if this node keeps it.
-    fn history(&self) -> Option<&UsageHistory>;
+    fn history(&self) -> Option<&dyn UsageHistory>;
 
     /// Returns the number of operations since the start of the daemon.
     fn work(&self) -> Work;

@@ -13,9 +13,9 @@ use swarm_types::volume::VolumeSpec;
 use swarm_types::volume::snapshot::VolumeSnapshot;
 
 use super::ExecError;
+use super::Refusal;
 use super::saved_volume::SavedVolumes;
 use super::snapshot::SnapshotService;
-use crate::standalone::Refusal;
 
 /// Volumes of this node. Only volumes with data in a folder of the node can be copied, not those on a file server.
 pub trait VolumeService: Send + Sync {

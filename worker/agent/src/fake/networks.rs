@@ -12,8 +12,8 @@ use swarm_types::network::{Network, NetworkSpec};
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
 
+use crate::executor::Refusal;
 use crate::executor::{ExecError, NetworkService, NetworkStatus};
-use crate::standalone::Refusal;
 
 /// Simulated networks.
 #[derive(Debug, Default)]

@@ -6,8 +6,8 @@ use swarm_types::id::TaskId;
 use crate::executor::task_access::{
     ChangedFile, FoundFiles, NodeUsage, PortConnection, Process, ProcessTable, ReadFiles, Work, WriteFiles,
 };
+use crate::executor::usage::{Counters, UsageHistory};
 use crate::executor::{ArchiveStream, ExecError, TaskAccess};
-use crate::usage_history::{Counters, UsageHistory};
 
 /// Implementation for executors without containers: every call fails, except that the usage is empty.
 pub(super) struct NoAccess;
@@ -46,7 +46,7 @@ impl TaskAccess for NoAccess {
     fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>> {
         no_access()
     }
-    fn history(&self) -> Option<&UsageHistory> {
+    fn history(&self) -> Option<&dyn UsageHistory> {
         None
     }
     fn work(&self) -> Work {

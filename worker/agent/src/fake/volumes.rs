@@ -7,6 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use swarm_types::id::TaskId;
 use swarm_types::volume::VolumeSpec;
 
+use crate::executor::Refusal;
 use crate::executor::saved_volume::{
     BackupFile, Contents, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveProgress, SaveVolumes,
     SavedVolumes,
@@ -17,7 +18,6 @@ use crate::executor::volume::{
     VolumeWriter,
 };
 use crate::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService};
-use crate::standalone::Refusal;
 
 /// Implementation for nodes without volumes: the list is empty, and nothing can be copied.
 pub(super) struct NoVolumes;

@@ -4,7 +4,7 @@ use swarm_proto::v1;
 use tonic::Status;
 
 use super::task;
-use crate::standalone::Refusal;
+use crate::executor::Refusal;
 use crate::task_containers::TaskContainers;
 
 pub(super) async fn list(

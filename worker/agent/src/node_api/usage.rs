@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{status, task};
 use crate::executor::Executor;
 use crate::executor::task_access::{ProcessTable, TaskAccess, TaskUsage};
-use crate::usage_history::{Series, Used};
+use crate::executor::usage::{Series, Used};
 
 pub(super) async fn of_node(tasks: &dyn TaskAccess) -> Result<v1::GetUsageResponse, Status> {
     let usage = tasks.usage().await.map_err(status)?;
@@ -46,7 +46,7 @@ pub(super) async fn history(
             return Err(Status::unimplemented("this node keeps no usage history"));
         };
         let is_wanted = |series: &Series| is_named(series, &request.references);
-        let found = history.read(Timestamp(request.since_ms), request.step_ms, is_wanted);
+        let found = history.read(Timestamp(request.since_ms), request.step_ms, &is_wanted);
         found.map_err(|e| Status::unavailable(format!("read the usage history: {e}")))
     };
     let found = tokio::task::spawn_blocking(read).await;

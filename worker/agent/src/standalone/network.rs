@@ -12,19 +12,6 @@ use swarm_types::task::Task;
 use super::{Refusal, StandaloneContainers};
 use crate::executor::Connect;
 
-/// Returns the request to connect a container to one of its networks. Other containers find it by its name,
-/// host name and aliases.
-pub fn wish(task: &Task, place: &AttachmentSpec, namespace: PathBuf) -> Connect {
-    let name = task.service_annotations.name.clone();
-    let mut aliases = place.aliases.clone();
-    let hostname = &task.spec.container.hostname;
-    let is_known = aliases.iter().chain([&name]).any(|known| known.eq_ignore_ascii_case(hostname));
-    if !is_known && swarm_types::valid::aliases(std::slice::from_ref(hostname)).is_ok() {
-        aliases.push(hostname.clone());
-    }
-    Connect { network: place.network.to_string(), name, namespace, addrs: place.addrs.clone(), aliases }
-}
-
 impl StandaloneContainers {
     /// Connects a container to a network: immediately if it runs, and at each start.
     ///
@@ -57,7 +44,8 @@ impl StandaloneContainers {
         let mut given = None;
         if let Some(pid) = pid(&task) {
             let namespace = PathBuf::from(format!("/proc/{pid}/ns/net"));
-            let connected = self.shared.executor.networks().connect(wish(&task, &place, namespace)).await?;
+            let request = Connect::of(&task, &place, namespace);
+            let connected = self.shared.executor.networks().connect(request).await?;
             if cluster_networks(&task).next().is_none() {
                 self.shared.executor.use_resolvers(&task, &connected.resolvers)?;
             }

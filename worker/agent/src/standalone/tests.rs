@@ -9,6 +9,7 @@ use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Life;
 
 use super::*;
+use crate::executor::ExecError;
 use crate::fake::{FakeExecutor, Script};
 
 pub(super) struct Still;

@@ -20,6 +20,7 @@ mod http_log;
 mod https;
 mod keys;
 mod mtu_probe;
+mod network_records;
 mod node_networks;
 mod port_reservation;
 mod proxy;

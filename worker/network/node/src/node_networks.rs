@@ -10,9 +10,10 @@ use swarm_types::id::NetworkId;
 use swarm_types::network::Network;
 use swarm_types::network::node_network::{NodeNetworks, bridge};
 use swarm_types::network::site::SitePrefix;
-use swarm_worker_agent::network_records::NetworkRecords;
 use swarm_worker_network_plan::node_subnet;
 use tokio::sync::watch;
+
+use crate::network_records::NetworkRecords;
 
 /// All these networks. The default bridge has no record: it gets a subnet when containers need it.
 pub(crate) struct OwnNetworks {

@@ -19,11 +19,11 @@ use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
+use swarm_worker_agent::executor::Refusal;
 use swarm_worker_agent::executor::{
     Answered, Connect, Connected, DomainCertificate, ExecError, LogOptions, NetworkService, NetworkStatus,
     NewNamespace, TaskLinks, TaskNetworks,
 };
-use swarm_worker_agent::standalone::Refusal;
 use swarm_worker_network_dns::{Settings as NameSettings, domain};
 use swarm_worker_network_kernel::{Kernel, KernelError, Settings as KernelSettings};
 use swarm_worker_network_plan::kernel::Place as KernelPlace;

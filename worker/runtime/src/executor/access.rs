@@ -14,8 +14,8 @@ use swarm_worker_agent::executor::task_access::{
     ChangedFile, FoundFiles, NodeUsage, PortConnection, Process, ProcessTable, ReadFiles, TaskAccess, Work,
     WriteFiles,
 };
+use swarm_worker_agent::executor::usage::{Counters, UsageHistory};
 use swarm_worker_agent::executor::{ArchiveStream, ExecError};
-use swarm_worker_agent::usage_history::{Counters, UsageHistory};
 use swarm_worker_shim::record::Started;
 
 use super::containers::NodeContainers;
@@ -87,8 +87,8 @@ impl TaskAccess for NodeContainers {
     fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>> {
         Box::pin(blocking(|| Ok(machine::usage(&|path| std::fs::read_to_string(path).unwrap_or_default()))))
     }
-    fn history(&self) -> Option<&UsageHistory> {
-        self.history.as_deref()
+    fn history(&self) -> Option<&dyn UsageHistory> {
+        Some(self.history.as_deref()?)
     }
     fn work(&self) -> Work {
         self.work.get()

@@ -6,13 +6,13 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::time::Clock;
 use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::usage_history::UsageHistory;
 use tokio::sync::broadcast;
 
 use super::access::UsageMeter;
 use super::work::WorkCounter;
 use super::{Settings, temporary};
 use crate::container::{self, Containers, Exit, OpenError, SignalError, State, WaitError};
+use crate::usage_history::HistoryFiles;
 
 /// Number of changes that wait for the agent. If there are more, it reads all containers again.
 const CHANGES: usize = 256;
@@ -27,7 +27,7 @@ pub(super) struct NodeContainers {
     /// Resource usage of the running containers.
     pub(super) usage: Arc<UsageMeter>,
     /// Usage of the last day; `None` if its folder cannot be used.
-    pub(super) history: Option<Arc<UsageHistory>>,
+    pub(super) history: Option<Arc<HistoryFiles>>,
     /// Number of operations on containers.
     pub(super) work: Arc<WorkCounter>,
     /// Sends the tasks whose program has started, or whose health state has changed.
@@ -43,7 +43,7 @@ impl NodeContainers {
         };
         let standalone = Containers::open(standalone, clock.clone())?;
         let tasks = Containers::open(place(settings), clock.clone())?;
-        let history = UsageHistory::open(settings.dir.join("usage"));
+        let history = HistoryFiles::open(settings.dir.join("usage"));
         // Containers do not depend on it.
         let history =
             history.inspect_err(|e| tracing::warn!(error = %e, "usage history is not recorded on this node"));

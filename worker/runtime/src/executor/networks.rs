@@ -11,8 +11,7 @@ use swarm_types::network::Attachment;
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::is_of_node;
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{ExecError, TaskLinks, TaskNetworks};
-use swarm_worker_agent::standalone;
+use swarm_worker_agent::executor::{Connect, ExecError, TaskLinks, TaskNetworks};
 use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_shim::config::Network;
 
@@ -75,7 +74,7 @@ impl NodeNetworks {
         let Some(namespace) = &links.namespace else { return Ok((resolvers, given)) };
         // The container is on the node's own networks by now.
         for attachment in task.spec.networks.iter().filter(|place| !is_of_node(place.network)) {
-            let wish = standalone::wish(task, attachment, namespace.clone());
+            let wish = Connect::of(task, attachment, namespace.clone());
             // Removes a connection that an earlier run has left; usually there is none.
             let _gone = self.service.disconnect(wish.network.clone(), wish.name.clone()).await;
             let connected = match self.service.connect(wish).await {

@@ -16,7 +16,7 @@ use swarm_types::network::{Attachment, AttachmentSpec, Network, NetworkSpec};
 use swarm_types::time::Timestamp;
 use swarm_types::valid::PREDEFINED;
 use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::standalone::Refusal;
+use swarm_worker_agent::executor::Refusal;
 use swarm_worker_network_kernel::provide_docker_user;
 use swarm_worker_network_plan::address::Version;
 use swarm_worker_network_plan::kernel::Place;

@@ -15,7 +15,7 @@ use swarm_types::network::node_network::is_of_node;
 
 /// Folder of the record files.
 #[derive(Debug)]
-pub struct NetworkRecords(PathBuf);
+pub(crate) struct NetworkRecords(PathBuf);
 
 impl NetworkRecords {
     /// Opens the folder, which is created if necessary, and returns the networks in it. A damaged file is left alone: the
@@ -23,7 +23,7 @@ impl NetworkRecords {
     ///
     /// # Errors
     /// The folder cannot be used.
-    pub fn open(dir: PathBuf) -> io::Result<(Self, Vec<Network>)> {
+    pub(crate) fn open(dir: PathBuf) -> io::Result<(Self, Vec<Network>)> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
         let mut all = Vec::new();
         for path in file::complete_files(&dir)? {
@@ -40,7 +40,7 @@ impl NetworkRecords {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn keep(&self, network: &Network) -> io::Result<()> {
+    pub(crate) fn keep(&self, network: &Network) -> io::Result<()> {
         let record = v1::Network::from(network).encode_to_vec();
         file::replace_reserved(&self.0.join(network.id.as_str()), &record, Durability::Committed)
     }
@@ -49,7 +49,7 @@ impl NetworkRecords {
     ///
     /// # Errors
     /// The file cannot be removed.
-    pub fn forget(&self, id: NetworkId) -> io::Result<()> {
+    pub(crate) fn forget(&self, id: NetworkId) -> io::Result<()> {
         file::remove_if_exists(&self.0.join(id.as_str()))
     }
 }

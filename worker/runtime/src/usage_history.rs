@@ -1,4 +1,4 @@
-//! [`UsageHistory`]: what the tasks of this node, and the node itself, used in the last day, minute by minute.
+//! [`HistoryFiles`]: what the tasks of this node, and the node itself, used in the last day, minute by minute.
 //!
 //! ```text
 //! DIR/000017    the minutes of an hour: records of length, checksum and content, as in the journal of tasks
@@ -8,7 +8,6 @@
 //! Each file has the names of its own series, so the oldest one can be removed at any time. A killed daemon leaves at
 //! most an incomplete last record, which readers skip: the next daemon begins another file.
 
-mod collector;
 mod file;
 
 use std::collections::BTreeMap;
@@ -19,10 +18,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use swarm_sys::lock;
-use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
+use swarm_worker_agent::executor::usage::{Minute, Series, UsageHistory, Used};
 
-pub use collector::{Collector, Counters, Reading};
 use file::Hour;
 
 /// Most minutes that are kept.
@@ -30,81 +28,37 @@ const MOST_MINUTES: usize = 24 * 60;
 /// Most bytes of all files. With more than a few hundred tasks they hold less than a day.
 const MOST_BYTES: u64 = 16 << 20;
 
-/// Series of values: of a task, or of the node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Series {
-    /// Id of the task; empty for the node.
-    pub task: TaskId,
-    /// Name of its service; empty for a container of `docker run`, and for the node.
-    pub service: String,
-    /// Name of the task.
-    pub name: String,
-}
-
-/// Use of resources over some time.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Used {
-    /// Time in which it was used, in milliseconds.
-    pub length_ms: u64,
-    /// CPU time in milliseconds.
-    pub cpu_ms: u64,
-    /// Highest memory usage.
-    pub memory_bytes: u64,
-    /// Bytes received from networks.
-    pub received_bytes: u64,
-    /// Bytes sent to networks.
-    pub sent_bytes: u64,
-    /// Bytes read from disks.
-    pub read_bytes: u64,
-    /// Bytes written to disks.
-    pub written_bytes: u64,
-}
-
-impl Used {
-    /// Adds what was used at another time.
-    pub fn add(&mut self, other: &Used) {
-        self.length_ms += other.length_ms;
-        self.cpu_ms += other.cpu_ms;
-        self.memory_bytes = self.memory_bytes.max(other.memory_bytes);
-        self.received_bytes += other.received_bytes;
-        self.sent_bytes += other.sent_bytes;
-        self.read_bytes += other.read_bytes;
-        self.written_bytes += other.written_bytes;
-    }
-}
-
-/// Use of resources in a minute.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Minute {
-    /// End of the minute.
-    pub at: Timestamp,
-    /// Length of the minute in milliseconds: longer if the machine was suspended.
-    pub length_ms: u64,
-    /// Use of each series.
-    pub used: Vec<(Series, Used)>,
-}
-
 /// The files of the last day.
-pub struct UsageHistory {
+pub(crate) struct HistoryFiles {
     dir: PathBuf,
     newest: Mutex<Option<Hour>>,
 }
 
-impl UsageHistory {
+impl HistoryFiles {
     /// Opens the folder, and creates it if needed.
     ///
     /// # Errors
     /// The folder cannot be created.
-    pub fn open(dir: PathBuf) -> io::Result<UsageHistory> {
+    pub(crate) fn open(dir: PathBuf) -> io::Result<HistoryFiles> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
-        Ok(UsageHistory { dir, newest: Mutex::default() })
+        Ok(HistoryFiles { dir, newest: Mutex::default() })
     }
 
-    /// Stores a minute.
-    ///
-    /// # Errors
-    /// The file cannot be written. The other minutes stay.
-    pub fn add(&self, minute: &Minute) -> io::Result<()> {
+    /// Returns the files with their numbers, the oldest first.
+    fn files(&self) -> io::Result<Vec<(u64, PathBuf)>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            let number = path.file_name().and_then(|name| name.to_str()?.parse().ok());
+            files.extend(number.map(|number| (number, path)));
+        }
+        files.sort_unstable();
+        Ok(files)
+    }
+}
+
+impl UsageHistory for HistoryFiles {
+    fn add(&self, minute: &Minute) -> io::Result<()> {
         let mut newest = lock(&self.newest);
         if newest.as_ref().is_none_or(Hour::is_full) {
             let files = self.files()?;
@@ -115,16 +69,11 @@ impl UsageHistory {
         newest.as_mut().map_or(Ok(()), |hour| hour.append(minute))
     }
 
-    /// Returns the use since a time, in steps that are multiples of `step_ms` since 1970, each with its end. Only series for
-    /// which `is_wanted` is true.
-    ///
-    /// # Errors
-    /// A file cannot be read.
-    pub fn read(
+    fn read(
         &self,
         since: Timestamp,
         step_ms: u64,
-        is_wanted: impl Fn(&Series) -> bool,
+        is_wanted: &dyn Fn(&Series) -> bool,
     ) -> io::Result<BTreeMap<Series, BTreeMap<Timestamp, Used>>> {
         let step_ms = step_ms.max(1);
         let mut found: BTreeMap<Series, BTreeMap<Timestamp, Used>> = BTreeMap::new();
@@ -143,18 +92,6 @@ impl UsageHistory {
             }
         }
         Ok(found)
-    }
-
-    /// Returns the files with their numbers, the oldest first.
-    fn files(&self) -> io::Result<Vec<(u64, PathBuf)>> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.dir)? {
-            let path = entry?.path();
-            let number = path.file_name().and_then(|name| name.to_str()?.parse().ok());
-            files.extend(number.map(|number| (number, path)));
-        }
-        files.sort_unstable();
-        Ok(files)
     }
 }
 
@@ -190,7 +127,7 @@ mod tests {
     #[test]
     fn another_daemon_finds_all_whole_minutes() {
         let dir = tempfile::tempdir().unwrap();
-        let history = UsageHistory::open(dir.path().into()).unwrap();
+        let history = HistoryFiles::open(dir.path().into()).unwrap();
         history.add(&minute(1, &[("a", 5), ("b", 1)])).unwrap();
         history.add(&minute(2, &[("a", 7)])).unwrap();
         history.add(&minute(3, &[("a", 9), ("c", 2)])).unwrap();
@@ -198,15 +135,15 @@ mod tests {
         let whole = fs::read(&file).unwrap();
         for length in 0..=whole.len() {
             fs::write(&file, &whole[..length]).unwrap();
-            let history = UsageHistory::open(dir.path().into()).unwrap();
-            let found = history.read(Timestamp::ZERO, 60_000, |series| series.task == "a".into()).unwrap();
+            let history = HistoryFiles::open(dir.path().into()).unwrap();
+            let found = history.read(Timestamp::ZERO, 60_000, &|series| series.task == "a".into()).unwrap();
             let cpu: Vec<u64> = found.values().flat_map(|all| all.values().map(|used| used.cpu_ms)).collect();
             assert!([5, 7, 9].starts_with(&cpu), "cut at {length}: {cpu:?}");
             assert_eq!(cpu.len() == 3, length == whole.len(), "cut at {length}");
         }
-        let history = UsageHistory::open(dir.path().into()).unwrap();
+        let history = HistoryFiles::open(dir.path().into()).unwrap();
         history.add(&minute(4, &[("a", 1)])).unwrap();
-        let found = history.read(Timestamp(60_000), 120_000, |_| true).unwrap();
+        let found = history.read(Timestamp(60_000), 120_000, &|_| true).unwrap();
         let a = &found[&series("a", "web")];
         // Minute 2 ends the first step; minutes 3 and 4 are the second one.
         assert_eq!(
@@ -220,7 +157,7 @@ mod tests {
     #[test]
     fn a_day_is_kept_in_a_few_megabytes() {
         let dir = tempfile::tempdir().unwrap();
-        let history = UsageHistory::open(dir.path().into()).unwrap();
+        let history = HistoryFiles::open(dir.path().into()).unwrap();
         let tasks: Vec<Series> = (0..30).map(|n| series(&format!("task{n:021}"), "shop_frontend")).collect();
         for at in 1..=1600u64 {
             let used = |n: u64| Used {
@@ -236,7 +173,7 @@ mod tests {
         let files = history.files().unwrap();
         let bytes: u64 = files.iter().map(|(_, path)| fs::metadata(path).unwrap().len()).sum();
         assert!(bytes < 30 * 50_000, "{bytes}");
-        let found = history.read(Timestamp::ZERO, 60_000, |_| true).unwrap();
+        let found = history.read(Timestamp::ZERO, 60_000, &|_| true).unwrap();
         let minutes = found[&tasks[0]].len();
         assert!((1440..1440 + 120).contains(&minutes), "{minutes}");
     }

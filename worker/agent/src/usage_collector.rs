@@ -6,43 +6,10 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 
-use super::{Minute, Series, Used};
+use crate::executor::usage::{Counters, Minute, Series, Used};
 
 /// Length of a minute. Readings come a little early or late.
 const MINUTE: Duration = Duration::from_secs(55);
-
-/// Counters of a series: memory is that of the moment, the rest grows from its start on.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// CPU time in nanoseconds.
-    pub cpu_ns: u64,
-    /// Memory usage.
-    pub memory_bytes: u64,
-    /// Bytes received from networks.
-    pub received_bytes: u64,
-    /// Bytes sent to networks.
-    pub sent_bytes: u64,
-    /// Bytes read from disks.
-    pub read_bytes: u64,
-    /// Bytes written to disks.
-    pub written_bytes: u64,
-}
-
-impl Counters {
-    /// Returns what was used since an earlier reading. A counter that is lower than before has begun again at 0.
-    fn since(&self, earlier: &Counters) -> Used {
-        let grown = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
-        Used {
-            length_ms: 0,
-            cpu_ms: grown(self.cpu_ns, earlier.cpu_ns) / 1_000_000,
-            memory_bytes: self.memory_bytes,
-            received_bytes: grown(self.received_bytes, earlier.received_bytes),
-            sent_bytes: grown(self.sent_bytes, earlier.sent_bytes),
-            read_bytes: grown(self.read_bytes, earlier.read_bytes),
-            written_bytes: grown(self.written_bytes, earlier.written_bytes),
-        }
-    }
-}
 
 /// The counters of a series at one time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
