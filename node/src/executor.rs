@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use swarm_sys::error::chain;
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::{NetworkStatus, NoNetworks, TaskNetworks};
+use swarm_worker_executor::{NetworkStatus, NoNetworks, TaskNetworks};
 use swarm_worker_network_node::{DataPlane, Settings as NetworkSettings};
 use swarm_worker_runtime::executor::{ExecutorError, Rules, RuntimeExecutor, Settings, machine_resources};
 use swarm_worker_runtime::image::OpenError;
@@ -18,7 +19,6 @@ use swarm_worker_runtime::image::OpenError;
 use crate::args::Args;
 use crate::entropy;
 use crate::state_dir::{LOOK_AGAIN, PATIENCE};
-use swarm_sys::error::chain;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

@@ -6,7 +6,7 @@ use swarm_types::container::volume::is_anonymous;
 use swarm_types::meta::Annotations;
 use swarm_types::volume::HeldVolume;
 use swarm_types::volume::replaced::replaced_at;
-use swarm_worker_agent::executor::{Executor, VolumeInfo};
+use swarm_worker_executor::{Executor, VolumeInfo};
 
 /// Largest report in bytes. Managers accept a request to join of at most 64 KiB.
 const MOST_BYTES: usize = 56 << 10;

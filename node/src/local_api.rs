@@ -8,8 +8,8 @@ use swarm_proto::{CHUNK_BYTES, v1};
 use swarm_types::cluster::backup_file;
 use swarm_types::network::NetworkConfig;
 use swarm_types::volume::backup::BackupTarget;
-use swarm_worker_agent::executor::saved_volume::Repository;
-use swarm_worker_agent::executor::{Connect, ExecError};
+use swarm_worker_executor::saved_volume::Repository;
+use swarm_worker_executor::{Connect, ExecError};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::node::{Node, restoring};

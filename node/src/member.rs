@@ -22,8 +22,8 @@ use swarm_sys::file::if_exists;
 use swarm_types::node::Role;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_agent::Handle as AgentHandle;
-use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::task_containers::TaskContainers;
+use swarm_worker_executor::Executor;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::standalone::{StandaloneContainers, State};
+use swarm_worker_executor::ExecError;
 use swarm_worker_runtime::clock_state::ClockState;
 
 use cluster::Engine;
@@ -132,8 +132,8 @@ mod tests {
 
     use swarm_manager_server::monitoring::counts::{ClusterCounts, ServiceCount};
     use swarm_types::time::Timestamp;
-    use swarm_worker_agent::executor::task_access::{OperationCount, TaskUsage, UsageDetails, Work};
-    use swarm_worker_agent::executor::usage::Counters;
+    use swarm_worker_executor::task_access::{OperationCount, TaskUsage, UsageDetails, Work};
+    use swarm_worker_executor::usage::Counters;
 
     use super::*;
 

@@ -28,7 +28,7 @@ use swarm_types::cluster::{ClusterSpec, JoinTokens, RootCa as StoredCa, UnlockKe
 use swarm_types::id::{ClusterId, IdSource, NodeId};
 use swarm_types::node::{ManagerMembership, NodeDescription, NodeState};
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{Executor, NetworkService};
+use swarm_worker_executor::{Executor, NetworkService};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -304,7 +304,7 @@ impl Node {
 
     /// True if new standalone containers get user namespaces.
     pub(crate) fn has_user_namespaces(&self) -> bool {
-        swarm_worker_agent::executor::user_namespaces::are_on(self.machine.state.path())
+        swarm_worker_executor::user_namespaces::are_on(self.machine.state.path())
     }
 
     /// Returns the cluster's tasks on this machine.

@@ -10,8 +10,8 @@ use swarm_proto::v1;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::time::Timestamp;
 use swarm_worker_agent::event_log::{Event, Subject};
-use swarm_worker_agent::executor::image::ImageEvent;
 use swarm_worker_agent::standalone::{Container, StandaloneContainers, Until, restart_in};
+use swarm_worker_executor::image::ImageEvent;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tonic::{Request, Response, Status};
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::task::Task;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_worker_agent::executor::task_access::TaskUsage;
-use swarm_worker_agent::executor::usage::{Counters, Series};
 use swarm_worker_agent::standalone::StandaloneContainers;
 use swarm_worker_agent::usage_collector::{Collector, Reading};
+use swarm_worker_executor::task_access::TaskUsage;
+use swarm_worker_executor::usage::{Counters, Series};
 use tokio::time::MissedTickBehavior;
 
 use crate::node::Node;

@@ -12,13 +12,13 @@ const USED: [&str; 3] = ["images", "lock", "user-namespaces"];
 pub(crate) fn set_up(state_dir: &Path, flag: Option<bool>) -> anyhow::Result<()> {
     let is_new = !USED.iter().any(|name| state_dir.join(name).exists());
     let Some(is_on) = flag.or(is_new.then_some(true)) else { return Ok(()) };
-    swarm_worker_agent::executor::user_namespaces::store(state_dir, is_on)
+    swarm_worker_executor::user_namespaces::store(state_dir, is_on)
         .with_context(|| format!("store the user namespace setting in {}", state_dir.display()))
 }
 
 #[cfg(test)]
 mod tests {
-    use swarm_worker_agent::executor::user_namespaces::are_on;
+    use swarm_worker_executor::user_namespaces::are_on;
 
     use super::*;
 

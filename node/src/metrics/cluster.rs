@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus::proto::MetricFamily;
 use swarm_manager_server::monitoring::counts::ClusterCounts;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::task_access::{OperationCount, Work};
+use swarm_worker_executor::task_access::{OperationCount, Work};
 
 use super::exposition::{Kind, Labels, Page};
 

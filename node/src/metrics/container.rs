@@ -6,8 +6,8 @@ use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::task_access::TaskUsage;
-use swarm_worker_agent::executor::usage::Counters;
+use swarm_worker_executor::task_access::TaskUsage;
+use swarm_worker_executor::usage::Counters;
 
 use super::exposition::{Kind, Labels, Page, as_name};
 

@@ -1,6 +1,6 @@
 //! Lines that log drivers have sent to their collectors.
 
-use swarm_worker_agent::executor::CollectorState;
+use swarm_worker_executor::CollectorState;
 
 use super::exposition::{Kind, Labels, Page};
 

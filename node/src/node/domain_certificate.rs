@@ -11,7 +11,7 @@ use swarm_proto::v1::ca_client::CaClient;
 use swarm_sys::error::chain;
 use swarm_types::domain::certificate_end;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::{CertificateState, DomainCertificate};
+use swarm_worker_executor::{CertificateState, DomainCertificate};
 use tonic::transport::Channel;
 
 use super::{Node, Phase};

@@ -4,8 +4,8 @@
 use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, service};
-use swarm_worker_agent::executor::Executor;
-use swarm_worker_agent::executor::layer::{
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::layer::{
     FindImageSourceRequest, GetManifestsRequest, ReadLayerRequest, SourceNode,
 };
 use tokio::net::TcpStream;

@@ -26,8 +26,8 @@ use swarm_types::meta::{REVISION_LABEL, STACK_LABEL};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_agent::fake::Script;
+use swarm_worker_executor::ExecError;
 use tempfile::TempDir;
 
 /// Number of stacks that are tried at the same time. They mostly wait for their tasks.

@@ -25,8 +25,8 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
-use swarm_worker_agent::executor::Executor;
 use swarm_worker_agent::journal::Journal;
+use swarm_worker_executor::Executor;
 use swarm_worker_runtime::image::ImageStore;
 use tempfile::TempDir;
 

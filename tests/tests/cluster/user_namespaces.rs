@@ -2,7 +2,7 @@
 
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Host, eventually, patient, service};
-use swarm_worker_agent::executor::user_namespaces::are_on;
+use swarm_worker_executor::user_namespaces::are_on;
 
 use crate::autolock::update;
 

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::future::FutureExt;
 use swarm_proto::{MAX_MESSAGE_BYTES, Traffic, v1};
 use swarm_types::id::{NodeId, SessionId};
+use swarm_worker_executor::{ArchiveStream, ExecError, Executor};
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
@@ -18,7 +19,6 @@ use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 
 use crate::dial::Dialer;
-use crate::executor::{ArchiveStream, ExecError, Executor};
 use crate::layer_api::LayerApi;
 use crate::node_api::{self, released_managers};
 use crate::task_states::TaskStates;

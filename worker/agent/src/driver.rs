@@ -16,6 +16,7 @@ use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent as Core, Effect, Input, LostReason};
 use swarm_worker_core::observed::{Found, FoundState};
 use swarm_worker_core::step::{Op, Outcome};
+use swarm_worker_executor::NetworkStatus;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
@@ -25,7 +26,6 @@ use tracing::{Instrument, debug, error, info, info_span, warn};
 use self::networks::Networks;
 use crate::agent::{Agent, HostShutdown, NETWORKS};
 use crate::dial::Dialer;
-use crate::executor::NetworkStatus;
 use crate::journal::{Journal, JournalError};
 use crate::managers::Managers;
 use crate::operation;
@@ -289,7 +289,7 @@ impl Driver {
             }
             Event::Cluster(view) => {
                 let spread = view.spread;
-                if let Err(e) = crate::executor::user_namespaces::store(
+                if let Err(e) = swarm_worker_executor::user_namespaces::store(
                     &self.agent.settings.state_dir,
                     view.user_namespaces,
                 ) {

@@ -7,9 +7,9 @@ use swarm_sys::lock;
 use swarm_types::container::health::HealthState;
 use swarm_types::network::Network;
 use swarm_types::time::{Clock, Timestamp};
+use swarm_worker_executor::image::ImageEvent;
 use tokio::sync::broadcast;
 
-use crate::executor::image::ImageEvent;
 use crate::standalone::Container;
 
 /// Size of the buffer of events. A slower reader loses the oldest ones.

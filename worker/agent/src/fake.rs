@@ -25,7 +25,7 @@ use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::task::{ContainerStatus, Task};
 use tokio::sync::watch;
 
-use crate::executor::{ExecError, Exit, FoundState, ImageInfo, LogLine, LogStream, OtherNodes};
+use swarm_worker_executor::{ExecError, Exit, FoundState, ImageInfo, LogLine, LogStream, OtherNodes};
 
 pub use leases::FakeLeases;
 pub use networks::FakeNetworks;

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use swarm_types::id::{IdSource, Seed};
+use swarm_worker_executor::Executor;
 use tokio::sync::{mpsc, watch};
 
 use crate::agent::Settings;
 use crate::dial::Dialer;
-use crate::executor::Executor;
 use crate::managers::Managers;
 use crate::session::{Event, Order, Session, SessionError};
 

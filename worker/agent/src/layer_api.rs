@@ -9,11 +9,11 @@ use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::time::Clock;
 use swarm_worker_core::layer_offer::{Content, Offers};
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::layer::Presence;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::executor::Executor;
-use crate::executor::layer::Presence;
 use crate::node_api::{snapshots, status, volumes};
 
 /// Time limit for the daemon to open the port for other nodes. Shorter than the leader waits.

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use swarm_proto::{MAX_MESSAGE_BYTES, v1};
 use swarm_types::id::NodeId;
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::layer::{LayerReader, LayerStream};
 use tonic::Status;
 use tonic::transport::Channel;
 use v1::layers_client::LayersClient;
 
 use crate::dial::Dialer;
-use crate::executor::ExecError;
-use crate::executor::layer::{LayerReader, LayerStream};
 
 /// Client on a connection of its own, which ends with the client and its streams.
 pub(crate) struct LayerClient(LayersClient<Channel>);

@@ -2,8 +2,6 @@
 //!
 //! Modules in reading order:
 
-pub mod executor;
-
 mod agent;
 mod driver;
 mod operation;

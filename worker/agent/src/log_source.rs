@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::future::FutureExt;
 use futures::stream::{BoxStream, StreamExt, select_all};
 use swarm_types::id::TaskId;
+use swarm_worker_executor::{ExecError, Executor, LogLine, LogOptions};
 
-use crate::executor::{ExecError, Executor, LogLine, LogOptions};
 use crate::task_states::TaskStates;
 
 /// Line of a task, or the error of reading it.
@@ -62,8 +62,9 @@ fn merged(streams: Vec<Lines>) -> Lines {
 
 #[cfg(test)]
 mod tests {
+    use swarm_worker_executor::LogStream;
+
     use super::*;
-    use crate::executor::LogStream;
 
     #[tokio::test]
     async fn merges_by_time() {

@@ -9,8 +9,8 @@ use swarm_proto::v1;
 use swarm_types::id::TaskId;
 use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
+use swarm_worker_executor::{ExecError, Executor, LogLine, LogOptions, LogStream};
 
-use crate::executor::{ExecError, Executor, LogLine, LogOptions, LogStream};
 use crate::log_source::{self, Read};
 use crate::task_states::TaskStates;
 

@@ -27,6 +27,7 @@ use futures::stream::{self, BoxStream};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::{COMMAND_METADATA, MAX_MESSAGE_BYTES, byte_stream, v1};
 use swarm_types::id::TaskId;
+use swarm_worker_executor::{ExecError, Executor, Missing, RemoveVolume};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
@@ -36,7 +37,6 @@ use v1::node_api_server::{NodeApi as NodeApiService, NodeApiServer};
 
 use crate::commands::Context;
 use crate::dial::Dialer;
-use crate::executor::{ExecError, Executor, Missing, RemoveVolume};
 use crate::layer_api::LayerApi;
 use crate::task_containers::TaskContainers;
 use crate::task_states::TaskStates;

@@ -12,12 +12,12 @@ use swarm_types::task::reason::TaskReason;
 use swarm_worker_core::agent::Input;
 use swarm_worker_core::serving::pause_while_running;
 use swarm_worker_core::step::{Failure, Op, Outcome};
+use swarm_worker_executor::{ExecError, Executor, FoundState, Missing};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::executor::{ExecError, Executor, FoundState, Missing};
 use crate::task_containers::TaskContainers;
 
 /// Channel for [`Input::Waits`] and [`Input::Listens`].

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_proto::v1;
 use swarm_types::id::SessionId;
+use swarm_worker_executor::layer::LayerReader;
+use swarm_worker_executor::{ArchiveStream, ExecError, OtherNodes, RegistryAuth};
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -13,8 +15,6 @@ use v1::dispatcher_client::DispatcherClient;
 
 use crate::commands::{bulk, bytes};
 use crate::dial::Dialer;
-use crate::executor::layer::LayerReader;
-use crate::executor::{ArchiveStream, ExecError, OtherNodes, RegistryAuth};
 use crate::layer_client::LayerClient;
 
 /// Timeout for an image: transfers to other nodes may come first, and each may take long.

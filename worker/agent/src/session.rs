@@ -34,10 +34,11 @@ use self::call::{limit, period, refused, report, report_networks};
 pub(crate) use self::error::SessionError;
 use self::heartbeat::{Activity, Schedule};
 pub(crate) use self::lease::Extension;
+use swarm_worker_executor::Executor;
+
 use self::lease::Renewals;
 use crate::commands;
 use crate::dial::{Dialer, first_to_answer};
-use crate::executor::Executor;
 use crate::layer_api::LayerApi;
 use crate::task_states::TaskStates;
 

@@ -34,8 +34,9 @@ pub use container::{Container, State, restart_in, restart_out};
 pub use link::Link;
 pub use wait::Until;
 
+use swarm_worker_executor::{Executor, Refusal};
+
 use crate::event_log::EventLog;
-use crate::executor::{Executor, Refusal};
 use record::Records;
 
 /// Number of removed containers whose exit codes are kept, for clients that still wait for them.

@@ -17,10 +17,10 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
 use swarm_types::time::Timestamp;
 use swarm_worker_core::step::is_oom_kill;
+use swarm_worker_executor::{Executor, FoundState, Inspected, Refusal};
 use tokio::sync::watch;
 
 use crate::event_log::{EventLog, Subject, health_event};
-use crate::executor::{Executor, FoundState, Inspected, Refusal};
 use crate::standalone::Container;
 
 /// Longest wait for an agent that is loading its containers.

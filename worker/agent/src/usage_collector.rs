@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 
-use crate::executor::usage::{Counters, Minute, Series, Used};
+use swarm_worker_executor::usage::{Counters, Minute, Series, Used};
 
 /// Length of a minute. Readings come a little early or late.
 const MINUTE: Duration = Duration::from_secs(55);

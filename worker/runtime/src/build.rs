@@ -55,8 +55,8 @@ use nix::sys::statfs::{FsType, statfs};
 use swarm_sys::error::chain;
 use swarm_sys::tree;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::build::{Build, BuildEvent};
-use swarm_worker_agent::executor::{ArchiveStream, ExecError, OtherNodes, TaskNetworks};
+use swarm_worker_executor::build::{Build, BuildEvent};
+use swarm_worker_executor::{ArchiveStream, ExecError, OtherNodes, TaskNetworks};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

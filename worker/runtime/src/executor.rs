@@ -86,12 +86,12 @@ use swarm_types::task::listening::Listening;
 use swarm_types::task::resources::{Limits, unenforced};
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::volume::directory::PathReport;
-use swarm_worker_agent::executor::{
+use swarm_worker_core::container::{ContainerPlan, plan};
+use swarm_worker_core::template::NodeFacts;
+use swarm_worker_executor::{
     CollectorState, ExecError, ExecSession, ExecStart, Executor, Exit, Found, ImageService, Inspected,
     LeaseService, LogLine, LogOptions, MachineState, NetworkService, OtherNodes, TaskAccess, VolumeService,
 };
-use swarm_worker_core::container::{ContainerPlan, plan};
-use swarm_worker_core::template::NodeFacts;
 use tokio::sync::{broadcast, watch};
 
 use attach::Starts;

@@ -24,7 +24,7 @@ use std::time::Duration;
 use swarm_sys::lock;
 use swarm_types::container::LogDriver;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::CollectorState;
+use swarm_worker_executor::CollectorState;
 use swarm_worker_shim::config::{Forwarding, LogTarget};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;

@@ -19,7 +19,7 @@ use std::sync::Mutex;
 
 use swarm_sys::lock;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::usage::{Minute, Series, UsageHistory, Used};
+use swarm_worker_executor::usage::{Minute, Series, UsageHistory, Used};
 
 use file::Hour;
 

@@ -14,7 +14,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use swarm_worker_agent::executor::NewNamespace;
+use swarm_worker_executor::NewNamespace;
 use swarm_worker_shim::user_namespace::create_network;
 
 pub(crate) use core_sysctl::hidden_core_sysctl;

@@ -16,8 +16,8 @@ use support::{Place, archive, within};
 use swarm_types::container::health::HealthTest;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_worker_agent::executor::Executor;
-use swarm_worker_agent::executor::saved_volume::Repository;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::saved_volume::Repository;
 use swarm_worker_shim::enter::ExecConfig;
 
 /// Without these controllers, the tests in `container` would skip all limits.

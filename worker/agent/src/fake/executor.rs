@@ -18,16 +18,16 @@ use swarm_types::task::resources::Limits;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::volume::directory::PathReport;
 use swarm_worker_core::container::ContainerPlan;
+use swarm_worker_executor::{
+    CollectorState, ExecError, ExecSession, ExecStart, Executor, Exit, Found, FoundState, ImageService,
+    Inspected, LeaseService, LogLine, LogOptions, LogStream, MachineState, NetworkService, OtherNodes,
+    TaskAccess, VolumeService,
+};
 use tokio::sync::{broadcast, watch};
 
 use super::task_access::NoAccess;
 use super::volumes::NoVolumes;
 use super::{FakeContainer, FakeExecutor, lock};
-use crate::executor::{
-    CollectorState, ExecError, ExecSession, ExecStart, Executor, Exit, Found, FoundState, ImageService,
-    Inspected, LeaseService, LogLine, LogOptions, LogStream, MachineState, NetworkService, OtherNodes,
-    TaskAccess, VolumeService,
-};
 
 impl Executor for FakeExecutor {
     fn set_node(&self, _: NodeId) {}

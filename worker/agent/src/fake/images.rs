@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, StreamExt};
-
-use super::FakeExecutor;
-use crate::executor::build::{Build, BuildEvent};
-use crate::executor::image::{
+use swarm_worker_executor::build::{Build, BuildEvent};
+use swarm_worker_executor::image::{
     Commit, GetDiskUsageResponse, ImageDetails, ImageEvent, LayerState, PruneImagesRequest,
     PruneImagesResponse, PullStep, SearchedImage,
 };
-use crate::executor::layer::LayerStore;
-use crate::executor::{ArchiveStream, ExecError, ImageInfo, ImageService, Known, RegistryAuth};
+use swarm_worker_executor::layer::LayerStore;
+use swarm_worker_executor::{ArchiveStream, ExecError, ImageInfo, ImageService, Known, RegistryAuth};
+
+use super::FakeExecutor;
 
 fn unsupported<T>(action: &str) -> Result<T, ExecError> {
     Err(ExecError::Fatal(format!("{action}: a simulated node cannot do this")))

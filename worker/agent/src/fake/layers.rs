@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
-
-use super::FakeExecutor;
-use crate::executor::ExecError;
-use crate::executor::layer::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStore, LayerStream, Presence, ReadLayerRequest,
     StepResult,
 };
+
+use super::FakeExecutor;
 
 impl FakeExecutor {
     fn content_of(&self, image: String) -> Result<Bytes, ExecError> {

@@ -10,7 +10,7 @@ use swarm_types::id::TaskId;
 use swarm_types::volume::standby::Lease;
 use tokio::sync::watch;
 
-use crate::executor::LeaseService;
+use swarm_worker_executor::LeaseService;
 
 /// Leases of a simulated node. Tests set its tasks and its clock; no container depends on them.
 #[derive(Default)]

@@ -12,8 +12,8 @@ use swarm_types::network::{Network, NetworkSpec};
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
 
-use crate::executor::Refusal;
-use crate::executor::{ExecError, NetworkService, NetworkStatus};
+use swarm_worker_executor::Refusal;
+use swarm_worker_executor::{ExecError, NetworkService, NetworkStatus};
 
 /// Simulated networks.
 #[derive(Debug, Default)]

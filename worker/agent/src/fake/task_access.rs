@@ -3,11 +3,11 @@
 use futures::future::BoxFuture;
 use swarm_types::id::TaskId;
 
-use crate::executor::task_access::{
+use swarm_worker_executor::task_access::{
     ChangedFile, FoundFiles, NodeUsage, PortConnection, Process, ProcessTable, ReadFiles, Work, WriteFiles,
 };
-use crate::executor::usage::{Counters, UsageHistory};
-use crate::executor::{ArchiveStream, ExecError, TaskAccess};
+use swarm_worker_executor::usage::{Counters, UsageHistory};
+use swarm_worker_executor::{ArchiveStream, ExecError, TaskAccess};
 
 /// Implementation for executors without containers: every call fails, except that the usage is empty.
 pub(super) struct NoAccess;

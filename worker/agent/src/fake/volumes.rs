@@ -7,17 +7,17 @@ use futures::stream::{self, BoxStream, StreamExt};
 use swarm_types::id::TaskId;
 use swarm_types::volume::VolumeSpec;
 
-use crate::executor::Refusal;
-use crate::executor::saved_volume::{
+use swarm_worker_executor::Refusal;
+use swarm_worker_executor::saved_volume::{
     BackupFile, Contents, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveProgress, SaveVolumes,
     SavedVolumes,
 };
-use crate::executor::snapshot::SnapshotService;
-use crate::executor::volume::{
+use swarm_worker_executor::snapshot::SnapshotService;
+use swarm_worker_executor::volume::{
     PoolState, ReadSnapshots, VolumeContent, VolumeReader, VolumeReading, VolumeStart, VolumeStream,
     VolumeWriter,
 };
-use crate::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService};
+use swarm_worker_executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService};
 
 /// Implementation for nodes without volumes: the list is empty, and nothing can be copied.
 pub(super) struct NoVolumes;

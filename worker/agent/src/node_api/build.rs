@@ -13,6 +13,10 @@ use swarm_types::id::NetworkId;
 use swarm_types::network::node_network::is_of_node;
 use swarm_types::standalone::isolation::is_cgroup_parent;
 use swarm_types::standalone::settings::StandaloneSettings;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::build::{
+    Build, BuildClient, BuildEvent, BuildEventKind, BuildQuestion, HostNetwork, Secret,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -22,10 +26,6 @@ use v1::build_question::About;
 
 use super::images::login;
 use super::status;
-use crate::executor::Executor;
-use crate::executor::build::{
-    Build, BuildClient, BuildEvent, BuildEventKind, BuildQuestion, HostNetwork, Secret,
-};
 
 type Answer = Result<v1::BuildImageResponse, Status>;
 

@@ -4,7 +4,6 @@ use swarm_proto::v1;
 use tonic::Status;
 
 use super::task;
-use crate::executor::Refusal;
 use crate::task_containers::TaskContainers;
 
 pub(super) async fn list(
@@ -17,16 +16,4 @@ pub(super) async fn list(
         containers: containers.iter().map(Into::into).collect(),
         networks: all.networks().iter().map(Into::into).collect(),
     })
-}
-
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Status {
-        match refusal {
-            Refusal::Missing(text) => Status::not_found(text),
-            Refusal::Conflict(text) => Status::aborted(text),
-            Refusal::Invalid(text) => Status::invalid_argument(text),
-            Refusal::Forbidden(text) => Status::permission_denied(text),
-            Refusal::Failed(text) => Status::internal(text),
-        }
-    }
 }

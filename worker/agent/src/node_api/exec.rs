@@ -2,13 +2,13 @@
 
 use futures::StreamExt;
 use swarm_proto::v1;
+use swarm_worker_executor::{ExecInput, ExecOutput, ExecStart, Executor, LogStream};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 use v1::exec_request::Message as Input;
 use v1::exec_response::Message as Output;
 
 use super::{Answers, status, task};
-use crate::executor::{ExecInput, ExecOutput, ExecStart, Executor, LogStream};
 
 pub(super) async fn run(
     executor: &dyn Executor,

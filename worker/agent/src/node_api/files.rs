@@ -2,13 +2,13 @@
 
 use futures::{StreamExt, stream};
 use swarm_proto::v1;
+use swarm_worker_executor::task_access::{ChangedFile, FileChange, ReadFiles, TaskAccess, WriteFiles};
 use tonic::{Status, Streaming};
 use v1::changed_file::Kind;
 use v1::read_files_response::Message as Output;
 use v1::write_files_request::Message as Input;
 
 use super::{Answers, status, task};
-use crate::executor::task_access::{ChangedFile, FileChange, ReadFiles, TaskAccess, WriteFiles};
 
 /// Number of files in one message.
 const BATCH: usize = 1000;

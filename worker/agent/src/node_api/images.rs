@@ -3,11 +3,11 @@
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use swarm_proto::v1;
+use swarm_worker_executor::image::{Commit, LayerState, PullStep};
+use swarm_worker_executor::{Executor, RegistryAuth};
 use tonic::{Status, Streaming};
 
 use super::status;
-use crate::executor::image::{Commit, LayerState, PullStep};
-use crate::executor::{Executor, ImageInfo, RegistryAuth};
 
 pub(super) fn login(auth: v1::RegistryAuth) -> RegistryAuth {
     RegistryAuth { username: auth.username, password: auth.password }
@@ -199,20 +199,4 @@ pub(super) fn push_image(
 ) -> BoxStream<'static, Result<v1::PushImageResponse, Status>> {
     let lines = executor.images().push(request.image, request.auth.map(login));
     lines.map(|line| line.map(|message| v1::PushImageResponse { message }).map_err(status)).boxed()
-}
-
-impl From<&ImageInfo> for v1::ImageInfo {
-    fn from(image: &ImageInfo) -> Self {
-        v1::ImageInfo {
-            id: image.id.clone(),
-            tags: image.tags.clone(),
-            digests: image.digests.clone(),
-            size_bytes: image.size,
-            created_at_ms: image.created.as_millis(),
-            platform: Some((&image.platform).into()),
-            labels: image.labels.clone(),
-            built: image.is_built,
-            loaded: image.is_loaded,
-        }
-    }
 }

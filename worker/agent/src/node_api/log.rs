@@ -6,10 +6,10 @@ use futures::StreamExt;
 use swarm_proto::v1;
 use swarm_types::id::TaskId;
 use swarm_types::text::search::Search;
+use swarm_worker_executor::Executor;
 use tonic::Status;
 
 use super::{Answers, NodeApi, status, task};
-use crate::executor::Executor;
 use crate::logs::{batches, options, whole_lines, wire};
 
 pub(super) fn read(

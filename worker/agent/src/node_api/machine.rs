@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use swarm_proto::v1;
 use swarm_types::time::Timestamp;
+use swarm_worker_executor::{Answered, CollectorState, Executor};
 use tonic::Status;
 
 use super::status;
 use crate::dial::Dialer;
-use crate::executor::{Answered, CollectorState, Executor};
 
 pub(super) async fn state(
     executor: &dyn Executor,

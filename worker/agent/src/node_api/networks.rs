@@ -1,10 +1,10 @@
 //! Compares this node's networks with the planned ones.
 
 use swarm_proto::v1;
+use swarm_worker_executor::NetworkService;
 use tonic::Status;
 
 use super::status;
-use crate::executor::NetworkService;
 
 /// Returns the domains that this node serves.
 pub(super) async fn served(networks: &dyn NetworkService) -> Result<v1::ListServedDomainsResponse, Status> {

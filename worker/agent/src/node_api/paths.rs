@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use swarm_proto::v1;
 
-use crate::executor::Executor;
+use swarm_worker_executor::Executor;
 
 /// Shorter than the leader waits, so that a silent file server does not hide the other paths.
 const LIMIT: Duration = Duration::from_millis(1500);

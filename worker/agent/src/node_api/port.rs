@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use swarm_proto::v1;
+use swarm_worker_executor::task_access::{PortConnection, TaskAccess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::net::{TcpStream, UdpSocket};
 use tonic::{Status, Streaming};
@@ -9,7 +10,6 @@ use v1::open_port_request::Message as Input;
 use v1::open_port_response::Message as Output;
 
 use super::{Answers, status, task};
-use crate::executor::task_access::{PortConnection, TaskAccess};
 
 const PIECE: usize = 32 << 10;
 const LONGEST_DATAGRAM: usize = 64 << 10;

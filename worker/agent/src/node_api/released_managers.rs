@@ -7,13 +7,13 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::Stream;
 use swarm_proto::v1;
+use swarm_worker_executor::ArchiveStream;
 use tonic::Status;
 use tracing::warn;
 use v1::command::Command;
 
 use super::{images, networks, status};
 use crate::commands::{Context, bytes};
-use crate::executor::ArchiveStream;
 use crate::logs;
 
 type Report = v1::ReportCommandRequest;

@@ -5,14 +5,14 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use swarm_proto::v1;
 use swarm_types::cluster::backup_file;
+use swarm_worker_executor::saved_volume::{
+    BackupFile, DumpStream, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveMethod, SaveVolumes,
+};
+use swarm_worker_executor::{ExecError, ExecOutput, ExecStart, Executor, LogStream};
 use tonic::{Status, Streaming};
 use v1::save_volumes_response::Message as Output;
 
 use super::{Answers, shortened, status, task};
-use crate::executor::saved_volume::{
-    BackupFile, DumpStream, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveMethod, SaveVolumes,
-};
-use crate::executor::{ExecError, ExecOutput, ExecStart, Executor, LogStream};
 
 /// Most bytes of a command's error output in a message.
 const WORDS_MAX: usize = 1000;

@@ -9,11 +9,11 @@ use swarm_proto::v1;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::check_id;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::snapshot::{Replaced, RestoreSnapshot, TakeEvent, TakeSnapshots};
 use tonic::{Status, Streaming};
 
 use super::{Answers, status};
-use crate::executor::Executor;
-use crate::executor::snapshot::{Replaced, RestoreSnapshot, TakeEvent, TakeSnapshots};
 
 pub(crate) fn id_in(text: &str) -> Result<SnapshotId, Status> {
     let id = text.parse::<SnapshotId>().map_err(|e| Status::invalid_argument(e.to_string()))?;

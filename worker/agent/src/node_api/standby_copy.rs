@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use swarm_proto::{MAX_MESSAGE_BYTES, v1};
 use swarm_types::id::NodeId;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::volume::VolumePiece;
 use tonic::{Status, Streaming};
 use v1::layers_client::LayersClient;
 use v1::read_own_volume_response::Message;
@@ -11,8 +13,6 @@ use v1::read_own_volume_response::Message;
 use super::status;
 use super::volumes::{content_in, start_in, write_pass};
 use crate::dial::Dialer;
-use crate::executor::Executor;
-use crate::executor::volume::VolumePiece;
 
 /// Longest silence of the source, which may have to compare many files.
 const PATIENCE: Duration = Duration::from_secs(600);

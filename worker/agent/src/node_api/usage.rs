@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use swarm_proto::v1;
 use swarm_types::time::Timestamp;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::task_access::{ProcessTable, TaskAccess, TaskUsage};
+use swarm_worker_executor::usage::{Series, Used};
 use tonic::Status;
 
 use super::{status, task};
-use crate::executor::Executor;
-use crate::executor::task_access::{ProcessTable, TaskAccess, TaskUsage};
-use crate::executor::usage::{Series, Used};
 
 pub(super) async fn of_node(tasks: &dyn TaskAccess) -> Result<v1::GetUsageResponse, Status> {
     let usage = tasks.usage().await.map_err(status)?;

@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_stream::try_stream;
 use futures::StreamExt;
 use swarm_proto::v1;
+use swarm_worker_executor::Executor;
+use swarm_worker_executor::volume::{VolumePiece, VolumeReader, VolumeStart, VolumeWriter};
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use super::volumes::write_pass;
 use super::{Answers, status};
-use crate::executor::Executor;
-use crate::executor::volume::{VolumePiece, VolumeReader, VolumeStart, VolumeWriter};
 
 /// Interval of progress reports, which also show the caller that the node is alive.
 const PROGRESS: Duration = Duration::from_secs(1);

@@ -8,6 +8,10 @@ use swarm_proto::v1;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::{VolumeSnapshot, check_id};
+use swarm_worker_executor::volume::{
+    ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeStart, VolumeWriter,
+};
+use swarm_worker_executor::{Executor, VolumeInfo, VolumeUse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -15,10 +19,6 @@ use v1::read_own_volume_response::Message as Output;
 use v1::write_own_volume_request::Message as Input;
 
 use super::{Answers, status};
-use crate::executor::volume::{
-    ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeStart, VolumeWriter,
-};
-use crate::executor::{Executor, VolumeInfo, VolumeUse};
 
 pub(super) async fn list(
     executor: &dyn Executor,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_proto::v1;
 use swarm_types::id::{SessionId, TaskId};
 use swarm_types::volume::standby::{Lease, RENEW_EVERY};
+use swarm_worker_executor::{Executor, LeaseService};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
@@ -14,7 +15,6 @@ use v1::dispatcher_client::DispatcherClient;
 
 use super::SessionError;
 use super::call::refused;
-use crate::executor::{Executor, LeaseService};
 
 /// Timeout of a renewal. It ends the session: with long periods of heartbeats, a lease would end before a lost leader
 /// is noticed.

@@ -1,9 +1,9 @@
 //! Files of new containers, which `docker cp` reads and changes before the first start.
 
 use swarm_types::id::TaskId;
+use swarm_worker_executor::ExecError;
 
 use super::{Refusal, Shared, lock};
-use crate::executor::ExecError;
 
 impl Shared {
     /// Creates the files of a new container. Removes the container if that fails, as Docker creates none then.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::resources::Limits;
+use swarm_worker_executor::ExecError;
 
 use super::{Container, Refusal, StandaloneContainers, State};
-use crate::executor::ExecError;
 
 impl StandaloneContainers {
     /// Returns a warning for each limit of a new container that this node cannot enforce.

@@ -10,10 +10,10 @@ use swarm_types::id::TaskId;
 use swarm_types::network::AttachmentSpec;
 use swarm_types::network::node_network::{LINK, bridge, has_names};
 use swarm_types::task::Task;
+use swarm_worker_executor::ExecError;
 
 use super::node_network::is_on;
 use super::{All, Container, Refusal, Shared, StandaloneContainers, State, lock};
-use crate::executor::ExecError;
 
 /// Link to another container.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -8,9 +8,9 @@ use swarm_types::id::NetworkId;
 use swarm_types::network::node_network::is_of_node;
 use swarm_types::network::{Attachment, AttachmentSpec};
 use swarm_types::task::Task;
+use swarm_worker_executor::Connect;
 
 use super::{Refusal, StandaloneContainers};
-use crate::executor::Connect;
 
 impl StandaloneContainers {
     /// Connects a container to a network: immediately if it runs, and at each start.

@@ -7,10 +7,10 @@ use swarm_types::id::NetworkId;
 use swarm_types::network::node_network::{NodeNetworks, bridge, has_names, is_of_node};
 use swarm_types::network::{AttachmentSpec, NetworkSpec};
 use swarm_types::task::{Task, TaskSpec};
+use swarm_worker_executor::TaskLinks;
 
 use super::network::pid;
 use super::{Refusal, StandaloneContainers};
-use crate::executor::TaskLinks;
 
 impl StandaloneContainers {
     /// Returns the networks that this node has alone, with its default bridge.

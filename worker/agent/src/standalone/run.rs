@@ -8,9 +8,9 @@ use swarm_types::id::TaskId;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Next;
+use swarm_worker_executor::{ExecError, Exit, Found, FoundState};
 
 use super::{All, Container, Entry, REMEMBERED, Refusal, SETTLES, Shared, State, lock};
-use crate::executor::{ExecError, Exit, Found, FoundState};
 
 /// Delay before another attempt after a temporary failure.
 const RETRY: Duration = Duration::from_secs(1);

@@ -7,9 +7,9 @@ use swarm_types::network::{AttachmentSpec, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Life;
+use swarm_worker_executor::ExecError;
 
 use super::*;
-use crate::executor::ExecError;
 use crate::fake::{FakeExecutor, Script};
 
 pub(super) struct Still;

@@ -22,7 +22,7 @@ use swarm_sys::error::chain;
 use swarm_types::id::{IdSource, NetworkId, TaskId};
 use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use swarm_types::network::site::SitePrefix;
-use swarm_worker_agent::executor::{Connected, NetworkStatus};
+use swarm_worker_executor::{Connected, NetworkStatus};
 use swarm_worker_network_dns::Settings as NameSettings;
 use swarm_worker_network_kernel::Kernel;
 use swarm_worker_network_plan::fit::without_ipv6;

@@ -12,7 +12,7 @@ use futures::stream::{BoxStream, poll_fn};
 use swarm_sys::error::chain;
 use swarm_types::domain::Domain;
 use swarm_types::network::set::NetworkSet;
-use swarm_worker_agent::executor::{Answered, ExecError, LogLine, LogOptions, LogStream};
+use swarm_worker_executor::{Answered, ExecError, LogLine, LogOptions, LogStream};
 use swarm_worker_network_https::route::Routes;
 use swarm_worker_network_https::{Line, Proxy, Request};
 use tokio::sync::{Mutex, mpsc};

@@ -20,7 +20,7 @@ use swarm_types::domain::acme::DomainCertificates;
 use swarm_types::domain::{HTTP, HTTPS};
 use swarm_types::network::set::{NetworkProblem, NetworkSet};
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::{CertificateState, DomainCertificate, ExecError};
+use swarm_worker_executor::{CertificateState, DomainCertificate, ExecError};
 use swarm_worker_network_https::route::Routes;
 use swarm_worker_network_https::{Certificate, Proxy, Request};
 use tokio::sync::watch;

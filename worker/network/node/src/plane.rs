@@ -19,8 +19,8 @@ use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::Refusal;
-use swarm_worker_agent::executor::{
+use swarm_worker_executor::Refusal;
+use swarm_worker_executor::{
     Answered, Connect, Connected, DomainCertificate, ExecError, LogOptions, NetworkService, NetworkStatus,
     NewNamespace, TaskLinks, TaskNetworks,
 };

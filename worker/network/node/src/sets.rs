@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::set::NetworkSet;
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use tokio::sync::watch;
 
 /// Time limit for a task's networks to arrive from managers.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use swarm_sys::error::chain;
 use swarm_types::container::ContainerSpec;
-use swarm_worker_agent::executor::image::Commit;
+use swarm_worker_executor::image::Commit;
 
 use super::job::Job;
 use super::run::{is_stub, target};

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarm_sys::error::chain;
 use swarm_types::id::NetworkId;
-use swarm_worker_agent::executor::build::{Build, BuildClient, BuildEvent, BuildEventKind};
-use swarm_worker_agent::executor::{ExecError, RegistryAuth as Login};
+use swarm_worker_executor::build::{Build, BuildClient, BuildEvent, BuildEventKind};
+use swarm_worker_executor::{ExecError, RegistryAuth as Login};
 use swarm_worker_shim::config::ContainerConfig;
 use tokio::sync::mpsc;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use swarm_types::image::path_pattern::PathPatterns;
-use swarm_worker_agent::executor::build::{BuildEvent, BuildEventKind};
+use swarm_worker_executor::build::{BuildEvent, BuildEventKind};
 
 use super::copy::{CopyJob, expand};
 use super::host::Events;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarm_sys::error::chain;
 use swarm_types::text::file::decode;
-use swarm_worker_agent::executor::build::{Build, HostNetwork};
+use swarm_worker_executor::build::{Build, HostNetwork};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::OnceCell;

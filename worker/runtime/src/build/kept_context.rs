@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::build::{BuildContextFile, BuildEvent, BuildEventKind, PREVIOUS_FOLDER};
+use swarm_worker_executor::build::{BuildContextFile, BuildEvent, BuildEventKind, PREVIOUS_FOLDER};
 
 use super::host::Events;
 use crate::image::Digest;

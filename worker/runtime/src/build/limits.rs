@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use swarm_types::task::resources;
-use swarm_worker_agent::executor::build::Build;
+use swarm_worker_executor::build::Build;
 use swarm_worker_shim::config::{Limits, Rlimit};
 
 use super::disk::is_full;

@@ -10,7 +10,7 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::network::AttachmentSpec;
 use swarm_types::task::{STANDALONE, Task, TaskSpec};
-use swarm_worker_agent::executor::TaskNetworks;
+use swarm_worker_executor::TaskNetworks;
 use swarm_worker_shim::user_namespace::create;
 
 use super::Builder;

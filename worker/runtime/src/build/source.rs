@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use swarm_sys::tree;
-use swarm_worker_agent::executor::build::PREVIOUS_FOLDER;
+use swarm_worker_executor::build::PREVIOUS_FOLDER;
 use time::format_description::well_known::Rfc2822;
 
 use super::BuildError;

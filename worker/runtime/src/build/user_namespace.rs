@@ -8,7 +8,7 @@ use crate::user_namespace::Groups;
 impl Builder {
     /// True if user namespaces are on for this node, whose state folder contains the builder's.
     pub(crate) fn are_user_namespaces_on(&self) -> bool {
-        self.dir.parent().is_some_and(swarm_worker_agent::executor::user_namespaces::are_on)
+        self.dir.parent().is_some_and(swarm_worker_executor::user_namespaces::are_on)
     }
 
     /// Gives a build a range of ids, if this node can.

@@ -10,12 +10,12 @@ mod usage;
 
 use futures::future::BoxFuture;
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::task_access::{
+use swarm_worker_executor::task_access::{
     ChangedFile, FoundFiles, NodeUsage, PortConnection, Process, ProcessTable, ReadFiles, TaskAccess, Work,
     WriteFiles,
 };
-use swarm_worker_agent::executor::usage::{Counters, UsageHistory};
-use swarm_worker_agent::executor::{ArchiveStream, ExecError};
+use swarm_worker_executor::usage::{Counters, UsageHistory};
+use swarm_worker_executor::{ArchiveStream, ExecError};
 use swarm_worker_shim::record::Started;
 
 use super::containers::NodeContainers;

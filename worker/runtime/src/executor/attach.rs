@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use swarm_sys::lock;
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::{ExecError, ExecInput, ExecOutput, ExecSession, LogStream};
+use swarm_worker_executor::{ExecError, ExecInput, ExecOutput, ExecSession, LogStream};
 use swarm_worker_shim::console::take_output;
 use swarm_worker_shim::enter::Frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

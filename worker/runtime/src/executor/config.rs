@@ -2,10 +2,10 @@
 
 use swarm_types::container::{self, ContainerNetwork, LogDriver, Privileges};
 use swarm_types::text::size;
-use swarm_worker_agent::executor::TaskLinks;
 use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_core::health::HealthCheck;
 use swarm_worker_core::image_config::{ImageConfig, Process};
+use swarm_worker_executor::TaskLinks;
 use swarm_worker_shim::capability::Set;
 use swarm_worker_shim::config::{
     ContainerConfig, FileMount, LogSettings, Mount, Network, Propagation, old_labels,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_types::id::TaskId;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use tokio::sync::broadcast;
 
 use super::access::UsageMeter;

@@ -15,8 +15,8 @@ use swarm_sys::file::if_exists;
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::id::DataId;
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::template::{NodeFacts, expand_content};
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::{FileMount, SecurityLabels};
 
 /// `RAMFS_MAGIC` of linux/magic.h.
@@ -158,10 +158,11 @@ fn variable(env: &[String], name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use swarm_types::data::{Content, DataSpec};
     use swarm_types::meta::Annotations;
     use swarm_types::task::TaskSpec;
+
+    use super::*;
 
     fn object(id: &str, name: &str, content: &[u8], is_template: bool) -> Arc<DataObject> {
         let annotations = Annotations { name: name.into(), ..Annotations::default() };

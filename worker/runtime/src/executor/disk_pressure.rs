@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use swarm_sys::file;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::disk_pressure::{Consumer, Pressure, Shortage, describe};
 use swarm_worker_core::image_collection::Disk;
+use swarm_worker_executor::ExecError;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

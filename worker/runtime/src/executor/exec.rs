@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::stream::{self, BoxStream, StreamExt};
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::{ExecError, ExecInput, ExecOutput, ExecSession, ExecStart, LogStream};
+use swarm_worker_executor::{ExecError, ExecInput, ExecOutput, ExecSession, ExecStart, LogStream};
 use swarm_worker_shim::enter::{ExecConfig, Frame};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin};

@@ -3,7 +3,7 @@
 use swarm_types::id::TaskId;
 use swarm_types::task::ContainerStatus;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::Exit;
+use swarm_worker_executor::Exit;
 use swarm_worker_shim::lease;
 
 use super::RuntimeExecutor;

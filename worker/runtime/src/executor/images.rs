@@ -14,16 +14,16 @@ use futures::stream::{BoxStream, StreamExt};
 use swarm_types::container::volume::IMAGE_VOLUMES;
 use swarm_types::task::placement::Platform;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_worker_agent::executor::build::{Build, BuildEvent};
-use swarm_worker_agent::executor::image::{
+use swarm_worker_core::image_collection::Rules;
+use swarm_worker_executor::build::{Build, BuildEvent};
+use swarm_worker_executor::image::{
     Commit, GetDiskUsageResponse, ImageDetails, ImageEvent, PruneImagesRequest, PruneImagesResponse,
     PullStep, SearchedImage,
 };
-use swarm_worker_agent::executor::layer::LayerStore;
-use swarm_worker_agent::executor::{
+use swarm_worker_executor::layer::LayerStore;
+use swarm_worker_executor::{
     ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth, TaskNetworks,
 };
-use swarm_worker_core::image_collection::Rules;
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};

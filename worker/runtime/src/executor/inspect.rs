@@ -3,7 +3,7 @@
 use swarm_types::container::health::{HealthState, HealthStatus};
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::{ExecError, Found, FoundState, Inspected};
+use swarm_worker_executor::{ExecError, Found, FoundState, Inspected};
 
 use super::exit::status;
 use super::{RuntimeExecutor, temporary};

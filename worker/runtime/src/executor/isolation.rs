@@ -3,7 +3,7 @@
 
 use swarm_types::id::TaskId;
 use swarm_types::standalone::isolation::{Ipc, Isolation};
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config;
 use swarm_worker_shim::record::Process;
 

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::TaskId;
 use swarm_types::volume::standby;
-use swarm_worker_agent::executor::{ExecError, LeaseService};
+use swarm_worker_executor::{ExecError, LeaseService};
 use swarm_worker_shim::clock::since_boot;
 use swarm_worker_shim::lease::Lease;
 use tokio::sync::watch;

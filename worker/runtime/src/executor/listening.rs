@@ -10,8 +10,8 @@ use swarm_types::network::endpoint::Protocol;
 use swarm_types::task::Task;
 use swarm_types::task::listening::{Listening, MOST_KEPT};
 use swarm_types::text::port::exposed;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::serving::{ContainerPort, Entrances, OpenPorts, Verdict, pause_while_starting};
+use swarm_worker_executor::ExecError;
 use tokio::time::Instant;
 
 use super::RuntimeExecutor;

@@ -2,7 +2,7 @@
 
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::{ExecError, LogLine, LogOptions, LogStream};
+use swarm_worker_executor::{ExecError, LogLine, LogOptions, LogStream};
 use swarm_worker_shim::config::LogTarget;
 
 use super::temporary;

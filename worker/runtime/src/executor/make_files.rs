@@ -2,8 +2,8 @@
 //! first start. `prepare` adds the rest.
 
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::container::plan;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::capability::Set;
 use swarm_worker_shim::config::{ContainerConfig, Isolation, Limits, Mount};
 use swarm_worker_shim::seccomp;

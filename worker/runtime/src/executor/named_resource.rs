@@ -4,7 +4,7 @@ use std::path::Path;
 
 use swarm_types::container::{ContainerSpec, MountKind};
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{ExecError, Missing};
+use swarm_worker_executor::{ExecError, Missing};
 
 use super::{RuntimeExecutor, blocking};
 use crate::cdi::{self, NoDevice};

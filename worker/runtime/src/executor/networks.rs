@@ -11,8 +11,8 @@ use swarm_types::network::Attachment;
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::node_network::is_of_node;
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{Connect, ExecError, TaskLinks, TaskNetworks};
 use swarm_worker_core::container::ContainerPlan;
+use swarm_worker_executor::{Connect, ExecError, TaskLinks, TaskNetworks};
 use swarm_worker_shim::config::Network;
 
 use super::containers::NodeContainers;

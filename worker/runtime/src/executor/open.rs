@@ -12,8 +12,8 @@ use swarm_types::meta::Labels;
 use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::Resources;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::{NoNetworks, TaskNetworks};
 use swarm_worker_core::image_collection::Rules;
+use swarm_worker_executor::{NoNetworks, TaskNetworks};
 
 use super::RuntimeExecutor;
 use super::attach::Starts;

@@ -2,9 +2,9 @@
 
 use swarm_types::container::MountKind;
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{ExecError, Missing};
 use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::image_config::{Process, merge};
+use swarm_worker_executor::{ExecError, Missing};
 use swarm_worker_shim::config::LogTarget;
 
 use super::config::{config, image_config};

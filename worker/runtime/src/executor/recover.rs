@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::{ExecError, Found, FoundState};
+use swarm_worker_executor::{ExecError, Found, FoundState};
 
 use super::exit::status;
 use super::{RuntimeExecutor, temporary};

@@ -1,7 +1,7 @@
 //! Step `remove`: removes a container with all that belongs to it on this node.
 
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 
 use super::work::Operation;
 use super::{RuntimeExecutor, temporary};

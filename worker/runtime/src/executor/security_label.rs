@@ -10,8 +10,8 @@ use swarm_types::container::security_label::{Relabel, SecurityLabels};
 use swarm_types::container::volume::VOLUMES_DIR;
 use swarm_types::standalone::isolation::Ipc;
 use swarm_types::task::TaskSpec;
-use swarm_worker_agent::executor::ExecError;
 use swarm_worker_core::container::ContainerPlan;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::{ContainerConfig, Mount};
 
 use super::{RuntimeExecutor, blocking};

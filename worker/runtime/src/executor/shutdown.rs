@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::{ExecError, Exit};
 use swarm_worker_core::observed::KILLED;
+use swarm_worker_executor::{ExecError, Exit};
 use tokio::time::Instant;
 
 use super::RuntimeExecutor;

@@ -1,7 +1,7 @@
 //! Step `start`: starts the program, and waits until it is healthy, or accepts connections.
 
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 
 use super::exit::status;
 use super::work::Operation;

@@ -23,14 +23,12 @@ use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
 use swarm_types::valid::volume_name;
 use swarm_types::volume::VolumeSpec;
-use swarm_worker_agent::executor::Refusal;
-use swarm_worker_agent::executor::saved_volume::SavedVolumes;
-use swarm_worker_agent::executor::snapshot::SnapshotService;
-use swarm_worker_agent::executor::volume::{
-    PoolState, VolumeContent, VolumeReader, VolumeStart, VolumeWriter,
-};
-use swarm_worker_agent::executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_core::container::ContainerPlan;
+use swarm_worker_executor::Refusal;
+use swarm_worker_executor::saved_volume::SavedVolumes;
+use swarm_worker_executor::snapshot::SnapshotService;
+use swarm_worker_executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeStart, VolumeWriter};
+use swarm_worker_executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_shim::config::{Mount, Propagation};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarm_types::id::TaskId;
 use swarm_types::task::{Task, TaskSpec};
-use swarm_worker_agent::executor::{ExecError, Exit};
+use swarm_worker_executor::{ExecError, Exit};
 
 use super::{RuntimeExecutor, fatal, temporary};
 use crate::container::WaitError;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use swarm_types::container::{Mount, MountKind, Propagation};
 use swarm_types::web::{PROGRAM, SOCKETS};
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 
 use super::{RuntimeExecutor, blocking};
 use crate::image::Image;

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use swarm_sys::lock;
-use swarm_worker_agent::executor::task_access::{OperationCount, Work};
+use swarm_worker_executor::task_access::{OperationCount, Work};
 use tokio::time::Instant;
 
 /// Operation that is counted.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use swarm_sys::error::chain;
-use swarm_worker_agent::executor::layer::{
+use swarm_worker_executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStream, ReadLayerRequest,
 };
 use tokio::time::{Instant, timeout};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::layer::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStore, LayerStream, Presence, ReadLayerRequest,
     StepResult,
 };

@@ -9,7 +9,7 @@ use nix::unistd::syncfs;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::replaced::is_of;
 use swarm_types::volume::snapshot::VolumeSnapshot;
-use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
+use swarm_worker_executor::volume::{VolumeContent, VolumeStart};
 use swarm_worker_shim::fill::is_empty;
 
 use super::entry::invalid;

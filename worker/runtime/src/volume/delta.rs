@@ -16,7 +16,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat, renameat};
 use nix::sys::stat::{Mode, mkdirat};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::base::Base;
 use super::entry::invalid;

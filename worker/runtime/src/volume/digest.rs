@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 
 use ring::digest::{Context, SHA256};
 use sha2::{Digest as _, Sha256};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::volume::VolumeContent;
 
 /// Size in bytes of the pieces in which files are compared. A piece of zeros is treated like a hole.
 pub(super) const PAGE: u64 = ZEROS.len() as u64;

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
+use swarm_worker_executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
 
 use super::base::Base;
 use super::delta::Delta;

@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat, readlinkat};
 use nix::sys::stat::{Mode, major, minor};
 use nix::unistd::{Whence, lseek};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::attributes::Attributes;
 use super::base::{Base, NewFile};

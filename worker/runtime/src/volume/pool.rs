@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 use nix::mount::{MntFlags, umount, umount2};
 use nix::sys::statvfs::statvfs;
 use swarm_sys::{file, lock};
-use swarm_worker_agent::executor::volume::PoolState;
 use swarm_worker_core::pool::{SMALLEST_BYTES, Space, Usage};
+use swarm_worker_executor::volume::PoolState;
 
 use super::mount::is_mounted;
 pub use image::missing_for_pool;

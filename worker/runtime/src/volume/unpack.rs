@@ -16,7 +16,7 @@ use nix::sys::stat::{
 };
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::attributes::{Attributes, remove_default_acl};
 use super::digest::{Digest, FileDigest};

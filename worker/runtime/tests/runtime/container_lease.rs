@@ -7,7 +7,7 @@ use futures::StreamExt;
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::volume::standby;
-use swarm_worker_agent::executor::{ExecError, Executor};
+use swarm_worker_executor::{ExecError, Executor};
 use swarm_worker_runtime::container::{ContainerConfig, StartError, State};
 use swarm_worker_shim::bundle::Bundle;
 use swarm_worker_shim::clock::since_boot;

@@ -11,10 +11,10 @@ use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::id::SnapshotId;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::snapshot::{
+use swarm_worker_executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
 };
-use swarm_worker_agent::executor::{ExecError, Executor};
+use swarm_worker_executor::{ExecError, Executor};
 
 use crate::support::{Place, within};
 

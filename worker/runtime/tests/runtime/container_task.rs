@@ -10,12 +10,10 @@ use swarm_types::container::health::{HealthState, HealthTest};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::task::{STANDALONE, Task, TaskSpec};
-use swarm_worker_agent::executor::saved_volume::RemoveCopies;
-use swarm_worker_agent::executor::task_access::{ReadFiles, WriteFiles};
-use swarm_worker_agent::executor::volume::VolumeStart;
-use swarm_worker_agent::executor::{
-    ArchiveStream, ExecError, Executor, FoundState, LogOptions, RemoveVolume,
-};
+use swarm_worker_executor::saved_volume::RemoveCopies;
+use swarm_worker_executor::task_access::{ReadFiles, WriteFiles};
+use swarm_worker_executor::volume::VolumeStart;
+use swarm_worker_executor::{ArchiveStream, ExecError, Executor, FoundState, LogOptions, RemoveVolume};
 use swarm_worker_runtime::container::State;
 use swarm_worker_runtime::executor::RuntimeExecutor;
 
@@ -43,7 +41,7 @@ async fn output(executor: &RuntimeExecutor, task: &Task) -> String {
         .logs(task.id, LogOptions { stdout: true, stderr: true, ..LogOptions::default() })
         .collect()
         .await;
-    let text = |line: Result<swarm_worker_agent::executor::LogLine, ExecError>| {
+    let text = |line: Result<swarm_worker_executor::LogLine, ExecError>| {
         String::from_utf8_lossy(&line.expect("readable").data).into_owned()
     };
     lines.into_iter().map(text).collect::<Vec<_>>().join("\n")
@@ -379,10 +377,8 @@ async fn a_task_runs_when_it_is_healthy_and_ends_when_it_is_not() {
     let executor = daemon(&place).await;
     let found = executor.recover().await.expect("recover");
     assert_eq!(found[0].1.state, FoundState::Running);
-    let down = swarm_worker_agent::executor::ExecStart {
-        args: vec!["rm".into(), "/up".into()],
-        ..Default::default()
-    };
+    let down =
+        swarm_worker_executor::ExecStart { args: vec!["rm".into(), "/up".into()], ..Default::default() };
     let session = executor.exec(task.id, down).await.expect("exec");
     assert!(!session.output.collect::<Vec<_>>().await.is_empty());
     let mut results = executor.health_changes();
@@ -442,10 +438,8 @@ async fn one_that_was_never_healthy_is_not_taken_for_running_by_the_next_daemon(
     drop(executor);
     let executor = daemon(&place).await;
     assert_eq!(executor.recover().await.expect("recover")[0].1.state, FoundState::Created);
-    let touch = swarm_worker_agent::executor::ExecStart {
-        args: vec!["touch".into(), "/up".into()],
-        ..Default::default()
-    };
+    let touch =
+        swarm_worker_executor::ExecStart { args: vec!["touch".into(), "/up".into()], ..Default::default() };
     let (container, _) = tokio::join!(within(executor.start(&task)), async {
         let session = executor.exec(task.id, touch).await.expect("exec");
         session.output.collect::<Vec<_>>().await

@@ -12,9 +12,9 @@ use swarm_types::container::{ContainerNetwork, Mount as SpecMount, MountKind, Pr
 use swarm_types::data::{DataKind, DataObject, DataReference};
 use swarm_types::standalone::isolation::Ipc;
 use swarm_types::task::{ContainerStatus, STANDALONE, Task, TaskSpec};
-use swarm_worker_agent::executor::build::Build;
-use swarm_worker_agent::executor::image::Commit;
-use swarm_worker_agent::executor::{Executor, LogOptions};
+use swarm_worker_executor::build::Build;
+use swarm_worker_executor::image::Commit;
+use swarm_worker_executor::{Executor, LogOptions};
 use swarm_worker_runtime::container::config::{IdRange, Mount, Network, UserNamespace};
 use swarm_worker_runtime::container::{ContainerConfig, StartError};
 use swarm_worker_runtime::executor::RuntimeExecutor;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use swarm_worker_agent::executor::build::{Build, BuildEvent, BuildEventKind, Secret};
+use swarm_worker_executor::build::{Build, BuildEvent, BuildEventKind, Secret};
 
 use crate::support::build::{Node, context, tagged};
 use crate::support::within;

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use swarm_types::container::Ulimit;
-use swarm_worker_agent::executor::ArchiveStream;
-use swarm_worker_agent::executor::build::{Build, BuildClient, BuildEventKind, BuildQuestion, Secret};
+use swarm_worker_executor::ArchiveStream;
+use swarm_worker_executor::build::{Build, BuildClient, BuildEventKind, BuildQuestion, Secret};
 use tokio::io::AsyncReadExt;
 
 use crate::support::build::{Node, context};

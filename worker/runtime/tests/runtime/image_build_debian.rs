@@ -7,7 +7,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use swarm_worker_agent::executor::ArchiveStream;
+use swarm_worker_executor::ArchiveStream;
 
 use crate::support::build::{Node, tagged};
 

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use swarm_worker_agent::executor::build::Build;
+use swarm_worker_executor::build::Build;
 
 use crate::support::build::Node;
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use serde_json::Value;
 use swarm_types::image::path_pattern::PathPatterns;
-use swarm_worker_agent::executor::ArchiveStream;
-use swarm_worker_agent::executor::build::{Build, BuildEventKind};
+use swarm_worker_executor::ArchiveStream;
+use swarm_worker_executor::build::{Build, BuildEventKind};
 
 use crate::support::build::{Node, context, tagged};
 use crate::support::within;

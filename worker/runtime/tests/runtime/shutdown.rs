@@ -1,6 +1,6 @@
 //! Containers that end with their node: the signals that they get, and the report of the next daemon.
 
-use swarm_worker_agent::executor::{Executor, FoundState};
+use swarm_worker_executor::{Executor, FoundState};
 use swarm_worker_runtime::container::{ContainerConfig, State};
 use swarm_worker_runtime::executor::RuntimeExecutor;
 

@@ -14,10 +14,10 @@ use swarm_types::time::{Clock, Timestamp};
 use swarm_types::volume::VolumeSpec;
 use swarm_types::volume::replaced::{KEPT_FOR, is_of};
 use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
-use swarm_worker_agent::executor::saved_volume::RestoreVolume;
-use swarm_worker_agent::executor::snapshot::{RestoreSnapshot, TakeSnapshots};
-use swarm_worker_agent::executor::volume::VolumeStart;
-use swarm_worker_agent::executor::{Executor, RemoveVolume, VolumeInfo};
+use swarm_worker_executor::saved_volume::RestoreVolume;
+use swarm_worker_executor::snapshot::{RestoreSnapshot, TakeSnapshots};
+use swarm_worker_executor::volume::VolumeStart;
+use swarm_worker_executor::{Executor, RemoveVolume, VolumeInfo};
 use swarm_worker_runtime::executor::RuntimeExecutor;
 
 use crate::container_snapshot::Mounted;

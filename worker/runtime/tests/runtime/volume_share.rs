@@ -11,7 +11,7 @@ use std::time::Duration;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::task::{STANDALONE, Task};
-use swarm_worker_agent::executor::{Executor, RemoveVolume};
+use swarm_worker_executor::{Executor, RemoveVolume};
 use swarm_worker_runtime::executor::RuntimeExecutor;
 
 use crate::container_task::{daemon, run, task};

@@ -5,9 +5,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use swarm_sys::error::chain;
 use swarm_types::id::TaskId;
 use swarm_types::task::STANDALONE;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_network_plan::kernel::Place;
 use swarm_worker_network_plan::node_network::{self, bind, is_on};
 use swarm_worker_network_plan::planner::LocalTask;
@@ -15,7 +16,6 @@ use swarm_worker_network_plan::port::{self, Holder, PortKey};
 
 use super::Engine;
 use crate::port_reservation::any_free;
-use swarm_sys::error::chain;
 
 impl Engine {
     /// Accepts a task for attachment. Conflicts of addresses and ports are reported before anything is created.

@@ -1,13 +1,13 @@
 //! Comparison of the wanted networks with those in the kernel, reported with the names that users know.
 
+use swarm_sys::error::chain;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::set::NetworkDifference;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_network_kernel::Difference;
 use swarm_worker_network_plan::kernel::Place;
 
 use super::Engine;
-use swarm_sys::error::chain;
 
 impl Engine {
     pub(super) async fn check(

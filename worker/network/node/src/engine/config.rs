@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use swarm_types::id::NetworkId;
 use swarm_types::network::NetworkConfig;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_network_plan::planner::LocalTask;
 
 use super::Engine;

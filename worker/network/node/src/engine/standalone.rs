@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::Attachment;
 use swarm_types::standalone::{StandalonePlace, StandaloneRequest};
-use swarm_worker_agent::executor::{Connect, Connected, ExecError};
+use swarm_worker_executor::{Connect, Connected, ExecError};
 use swarm_worker_network_kernel::addresses;
 use swarm_worker_network_plan::address;
 use swarm_worker_network_plan::kernel::Place;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_types::id::{NetworkId, TaskId};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::NetworkDescription;
-use swarm_worker_agent::executor::NetworkStatus;
+use swarm_worker_executor::NetworkStatus;
 
 use super::Engine;
 

@@ -26,7 +26,7 @@ use swarm_types::network::set::{
 };
 use swarm_types::network::{Attachment, NetworkDriver};
 use swarm_types::task::Task;
-use swarm_worker_agent::executor::{ExecError, NetworkService, TaskNetworks};
+use swarm_worker_executor::{ExecError, NetworkService, TaskNetworks};
 use swarm_worker_network_node::{DataPlane, Settings};
 
 const DEADLINE: Duration = Duration::from_secs(60);

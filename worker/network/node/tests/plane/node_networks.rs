@@ -8,7 +8,7 @@ use swarm_types::network::node_network::{LINK, bridge};
 use swarm_types::network::{AttachmentSpec, NetworkSpec, SubnetSpec};
 use swarm_types::standalone::{link_local, mac_address};
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::Refusal;
+use swarm_worker_executor::Refusal;
 use swarm_worker_network_plan::node_network::DEVICE;
 use swarm_worker_network_plan::node_subnet;
 

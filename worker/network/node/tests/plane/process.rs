@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_types::network::NetworkDriver;
 use swarm_types::network::set::{NetworkEntry, NetworkPart, NetworkSet, SelfPart};
-use swarm_worker_agent::executor::NetworkService;
+use swarm_worker_executor::NetworkService;
 use swarm_worker_network_node::{DataPlane, Settings};
 
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -5,7 +5,7 @@ use std::process::Child;
 
 use swarm_types::id::TaskId;
 use swarm_types::standalone::{StandalonePlace, StandalonePlaces};
-use swarm_worker_agent::executor::{Connect, Connected, NetworkStatus};
+use swarm_worker_executor::{Connect, Connected, NetworkStatus};
 
 use super::*;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use swarm_sys::error::chain;
-use swarm_worker_agent::executor::OtherNodes;
-use swarm_worker_agent::executor::build::BuildEventKind;
-use swarm_worker_agent::executor::layer::{SourceNode, StepResult};
+use swarm_worker_executor::OtherNodes;
+use swarm_worker_executor::build::BuildEventKind;
+use swarm_worker_executor::layer::{SourceNode, StepResult};
 
 use super::{Done, Session};
 use crate::image::{Digest, Ingest, Receiver};
@@ -90,11 +90,11 @@ async fn receive(
 mod tests {
     use futures::future::BoxFuture;
     use swarm_types::time::Timestamp;
-    use swarm_worker_agent::executor::RegistryAuth;
-    use swarm_worker_agent::executor::layer::{
+    use swarm_worker_executor::RegistryAuth;
+    use swarm_worker_executor::layer::{
         FindBuildStepResponse, FindImageSourceRequest, FindImageSourceResponse, LayerReader, LayerStore,
     };
-    use swarm_worker_agent::executor::{ArchiveStream, ExecError};
+    use swarm_worker_executor::{ArchiveStream, ExecError};
 
     use super::*;
     use crate::image::testing::{Tar, oci_archive};

@@ -7,8 +7,8 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::task_access::{ChangedFile, FileChange};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::task_access::{ChangedFile, FileChange};
 
 use super::super::temporary;
 use crate::container::Containers;

@@ -1,6 +1,6 @@
 //! Resource usage of the whole machine, from files of the kernel.
 
-use swarm_worker_agent::executor::usage::Counters;
+use swarm_worker_executor::usage::Counters;
 
 use super::usage::network;
 use crate::machine::memory_in;

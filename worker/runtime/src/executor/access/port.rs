@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::task_access::PortConnection;
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::task_access::PortConnection;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 

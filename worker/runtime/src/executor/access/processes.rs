@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use swarm_sys::process::Stat;
-use swarm_worker_agent::executor::task_access::Process;
+use swarm_worker_executor::task_access::Process;
 
 /// Clock ticks per second in the kernel's files, the same on all supported machines.
 const TICKS: u64 = 100;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::process::{Command, Output, Stdio};
 
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::task_access::ProcessTable;
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::task_access::ProcessTable;
 
 /// Title of the column by which the processes are found.
 const PID: &str = "PID";

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use swarm_sys::lock;
 use swarm_types::id::TaskId;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::task_access::{NodeUsage, TaskUsage, UsageDetails};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::task_access::{NodeUsage, TaskUsage, UsageDetails};
 
 use super::super::temporary;
 use crate::cgroup::{DiskStats, Stats, UsageFiles};

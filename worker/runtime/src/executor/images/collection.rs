@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use nix::sys::statvfs::{Statvfs, statvfs};
 use swarm_types::meta::Labels;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_worker_agent::executor::{ExecError, MachineState};
 use swarm_worker_core::image_collection::{Disk, Rules, Unused, to_remove};
+use swarm_worker_executor::{ExecError, MachineState};
 
 use super::super::{blocking, temporary};
 use super::NodeImages;
@@ -187,12 +187,12 @@ mod tests {
     use std::fs::File;
 
     use futures::future::BoxFuture;
-    use swarm_worker_agent::executor::RegistryAuth;
-    use swarm_worker_agent::executor::layer::FindBuildStepResponse;
-    use swarm_worker_agent::executor::layer::{
+    use swarm_worker_executor::RegistryAuth;
+    use swarm_worker_executor::layer::FindBuildStepResponse;
+    use swarm_worker_executor::layer::{
         FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
     };
-    use swarm_worker_agent::executor::{ArchiveStream, Executor, OtherNodes};
+    use swarm_worker_executor::{ArchiveStream, Executor, OtherNodes};
 
     use super::super::super::{RuntimeExecutor, Settings};
     use super::*;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::image::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::image::{
     DiskUsage, GetDiskUsageResponse, PruneImagesRequest, PruneImagesResponse,
 };
 

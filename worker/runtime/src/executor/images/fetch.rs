@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use swarm_types::image::name::{HUB, ImageName};
-use swarm_worker_agent::executor::{ExecError, OtherNodes};
+use swarm_worker_executor::{ExecError, OtherNodes};
 use tokio::sync::Mutex;
 use tokio_util::io::StreamReader;
 

@@ -6,8 +6,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::task::placement::Platform;
-use swarm_worker_agent::executor::image::{LayerState, PullStep};
-use swarm_worker_agent::executor::{ExecError, ImageInfo, Known, RegistryAuth};
+use swarm_worker_executor::image::{LayerState, PullStep};
+use swarm_worker_executor::{ExecError, ImageInfo, Known, RegistryAuth};
 use tokio::sync::mpsc;
 
 use super::super::{fatal, temporary};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use swarm_sys::error::chain;
-use swarm_worker_agent::executor::layer::{FetchState, FindImageSourceRequest, SourceNode};
-use swarm_worker_agent::executor::{ExecError, OtherNodes};
+use swarm_worker_executor::layer::{FetchState, FindImageSourceRequest, SourceNode};
+use swarm_worker_executor::{ExecError, OtherNodes};
 use tracing::{debug, info};
 
 use crate::image::{Digest, Expectation, Image, ImageStore, Ingest, ReceiveError, Receiver, Reference};
@@ -180,10 +180,10 @@ mod tests {
     use std::collections::VecDeque;
 
     use futures::future::BoxFuture;
-    use swarm_worker_agent::executor::ArchiveStream;
-    use swarm_worker_agent::executor::RegistryAuth;
-    use swarm_worker_agent::executor::layer::FindBuildStepResponse;
-    use swarm_worker_agent::executor::layer::{FindImageSourceResponse, LayerReader, LayerStore, Presence};
+    use swarm_worker_executor::ArchiveStream;
+    use swarm_worker_executor::RegistryAuth;
+    use swarm_worker_executor::layer::FindBuildStepResponse;
+    use swarm_worker_executor::layer::{FindImageSourceResponse, LayerReader, LayerStore, Presence};
 
     use super::*;
     use crate::image::Compression;

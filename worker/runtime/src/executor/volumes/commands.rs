@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use swarm_sys::file::{remove_if_exists, sync_dir};
 use swarm_sys::lock;
 use swarm_types::volume::backup_command::{BackupCommand, Moment, SELECTION, commands};
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::Mount;
 use swarm_worker_shim::enter::ExecConfig;
 use tokio::runtime::Handle;

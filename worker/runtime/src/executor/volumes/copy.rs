@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use swarm_sys::lock;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::volume::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::volume::{
     ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeReading, VolumeStart, VolumeStream,
     VolumeWriter,
 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use nix::sys::statvfs::statvfs;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use tempfile::NamedTempFile;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;

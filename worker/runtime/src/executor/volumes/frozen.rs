@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::Mount;
 use tokio::process::Child;
 use tokio::sync::{OwnedMutexGuard, watch};

@@ -6,10 +6,8 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use swarm_sys::lock;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::volume::{
-    ReadSnapshots, VolumePiece, VolumeReader, VolumeReading, VolumeStart,
-};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::volume::{ReadSnapshots, VolumePiece, VolumeReader, VolumeReading, VolumeStart};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

@@ -8,8 +8,8 @@ use async_stream::{stream, try_stream};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::saved_volume::{SaveEvent, SaveMethod, SaveProgress, SaveVolumes};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::saved_volume::{SaveEvent, SaveMethod, SaveProgress, SaveVolumes};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::super::temporary;

@@ -10,12 +10,12 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use swarm_types::volume::replaced::replaced_at;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::saved_volume::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::saved_volume::{
     BackupFile, Contents, RemoveCopies, Repository, RestoreVolume, SaveEvent, SaveMethod, SaveProgress,
     SaveVolumes, SavedVolumes,
 };
-use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
+use swarm_worker_executor::volume::{VolumeContent, VolumeStart};
 use tokio::task::JoinSet;
 
 use super::NodeVolumes;

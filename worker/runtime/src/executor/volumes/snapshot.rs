@@ -11,8 +11,8 @@ use swarm_sys::error::chain;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::snapshot::{
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
 };
 use tokio::sync::mpsc;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use swarm_types::id::TaskId;
-use swarm_worker_agent::executor::ExecError;
+use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::Mount;
 
 use super::super::temporary;

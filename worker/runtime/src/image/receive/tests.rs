@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::layer::{LayerStore, Presence};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::layer::{LayerStore, Presence};
 
 use super::super::compression::Compression;
 use super::super::download::Expectation;

@@ -2,7 +2,7 @@
 
 use std::{io, thread};
 
-use swarm_worker_agent::executor::volume::VolumeStart;
+use swarm_worker_executor::volume::VolumeStart;
 
 use crate::volume::{VolumeError, Volumes, disk};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use swarm_sys::error::chain;
 use swarm_sys::essential;
-use swarm_worker_agent::executor::volume::PoolState;
 use swarm_worker_core::pool::to_remove;
+use swarm_worker_executor::volume::PoolState;
 
 use super::{RETRY, SNAPSHOTS, space};
 use crate::volume::{Reason, Volumes};

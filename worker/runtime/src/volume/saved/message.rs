@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use swarm_worker_agent::executor::saved_volume::{SaveMethod, SavedVolume};
+use swarm_worker_executor::saved_volume::{SaveMethod, SavedVolume};
 use swarm_worker_repository::{Access, RepositoryError, SnapshotFile};
 
 use super::snapshot::Origin;

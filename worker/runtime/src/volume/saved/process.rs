@@ -10,8 +10,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use swarm_sys::tree;
 use swarm_types::id::NodeId;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::saved_volume::Repository;
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::saved_volume::Repository;
 use swarm_worker_process::job::{self, Job, Stderr};
 use swarm_worker_repository::{Access, RepositoryError};
 use swarm_worker_shim::config::Limits;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use swarm_sys::lock;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::saved_volume::SaveMethod;
+use swarm_worker_executor::saved_volume::SaveMethod;
 use swarm_worker_repository::jiff::{Timestamp, tz::TimeZone};
 use swarm_worker_repository::{Kind, Repository, RepositoryError, SnapshotFile, User, Writer};
 

@@ -18,8 +18,8 @@ use std::sync::{Arc, Mutex};
 use swarm_sys::lock;
 use swarm_types::container::VolumeMount;
 use swarm_types::time::{Clock, Timestamp};
-use swarm_worker_agent::executor::saved_volume::{SaveMethod, SavedVolume};
-use swarm_worker_agent::executor::volume::{VolumeContent, VolumeStart};
+use swarm_worker_executor::saved_volume::{SaveMethod, SavedVolume};
+use swarm_worker_executor::volume::{VolumeContent, VolumeStart};
 use swarm_worker_repository::{
     Access, Kind, ReadSource, Repository, RepositoryError, SnapshotFile, User, jiff,
 };

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use nix::unistd::syncfs;
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
+use swarm_worker_executor::snapshot::{Replaced, RestoreSnapshot};
 
 use super::super::extent::changed_ranges;
 use super::super::generation::is_outdated;

@@ -14,7 +14,7 @@ use swarm_sys::lock;
 use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
 use swarm_types::volume::snapshot::VolumeSnapshot;
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::super::delta::{self, Delta};
 use super::super::{VolumeError, Volumes, disk};

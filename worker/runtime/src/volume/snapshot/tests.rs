@@ -13,8 +13,8 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use swarm_sys::error::chain;
 use swarm_types::meta::Labels;
 use swarm_types::time::Clock;
-use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::snapshot::{Replaced, RestoreSnapshot};
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::super::extent::{ExtentMap, changed_ranges};
 use super::super::pack::pack;

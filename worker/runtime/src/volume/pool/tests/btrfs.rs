@@ -12,8 +12,8 @@ use swarm_types::id::SnapshotId;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::snapshot::{Replaced, RestoreSnapshot};
-use swarm_worker_agent::executor::volume::VolumeContent;
+use swarm_worker_executor::snapshot::{Replaced, RestoreSnapshot};
+use swarm_worker_executor::volume::VolumeContent;
 
 use super::MIB;
 use super::machine::{BTRFS, COMPRESSED_BTRFS, FileSystem, Machine, has_btrfs, run, send_standby_copy};

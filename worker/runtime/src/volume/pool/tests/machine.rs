@@ -21,7 +21,7 @@ use nix::sys::stat::{major, minor};
 use nix::unistd::syncfs;
 use swarm_types::id::SnapshotId;
 use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
-use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeStart};
+use swarm_worker_executor::volume::{ReadSnapshots, VolumeStart};
 
 use super::{MIB, NONE, Noon};
 use crate::volume::outgoing::Outgoing;

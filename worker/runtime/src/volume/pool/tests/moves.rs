@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use swarm_types::meta::Labels;
-use swarm_worker_agent::executor::volume::{ReadSnapshots, VolumeStart};
+use swarm_worker_executor::volume::{ReadSnapshots, VolumeStart};
 
 use super::MIB;
 use super::machine::{BTRFS, Machine, XFS, has_btrfs, run};

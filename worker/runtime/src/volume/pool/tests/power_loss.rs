@@ -15,8 +15,8 @@ use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::snapshot::RestoreSnapshot;
-use swarm_worker_agent::executor::volume::VolumeStart;
+use swarm_worker_executor::snapshot::RestoreSnapshot;
+use swarm_worker_executor::volume::VolumeStart;
 
 use super::MIB;
 use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send_standby_copy};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use swarm_worker_agent::executor::saved_volume::SaveMethod;
+use swarm_worker_executor::saved_volume::SaveMethod;
 use swarm_worker_repository::{Kind, RepositoryError, Writer};
 
 use super::super::message::{Message, describe};

@@ -10,8 +10,8 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_types::id::NodeId;
-use swarm_worker_agent::executor::ExecError;
-use swarm_worker_agent::executor::saved_volume::{Repository, SaveMethod};
+use swarm_worker_executor::ExecError;
+use swarm_worker_executor::saved_volume::{Repository, SaveMethod};
 use tokio::time::timeout;
 
 use super::{Node, Now, PASSWORD, noise, save};

@@ -11,7 +11,7 @@ use swarm_types::container::VolumeMount;
 use swarm_types::id::SnapshotId;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::SnapshotKind;
-use swarm_worker_agent::executor::saved_volume::{SaveMethod, SavedVolume};
+use swarm_worker_executor::saved_volume::{SaveMethod, SavedVolume};
 
 use super::super::Bases;
 use super::super::message::{Marks, Work};

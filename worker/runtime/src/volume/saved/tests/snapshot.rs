@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::time::{Duration, UNIX_EPOCH};
 
-use swarm_worker_agent::executor::saved_volume::SaveMethod;
+use swarm_worker_executor::saved_volume::SaveMethod;
 
 use super::super::message::{Marks, Work};
 use super::super::snapshot::Origin;

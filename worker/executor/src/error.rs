@@ -1,5 +1,7 @@
 //! Errors of the executor.
 
+use tonic::Status;
+
 /// Error of an operation, as far as the agent's core needs to distinguish it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExecError {
@@ -48,5 +50,17 @@ pub enum Refusal {
 impl From<ExecError> for Refusal {
     fn from(error: ExecError) -> Self {
         Refusal::Failed(error.to_string())
+    }
+}
+
+impl From<Refusal> for Status {
+    fn from(refusal: Refusal) -> Status {
+        match refusal {
+            Refusal::Missing(text) => Status::not_found(text),
+            Refusal::Conflict(text) => Status::aborted(text),
+            Refusal::Invalid(text) => Status::invalid_argument(text),
+            Refusal::Forbidden(text) => Status::permission_denied(text),
+            Refusal::Failed(text) => Status::internal(text),
+        }
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use swarm_proto::v1;
 pub use swarm_proto::v1::{
     DiskUsage, GetDiskUsageResponse, PruneImagesRequest, PruneImagesResponse, SearchedImage,
 };
@@ -155,6 +156,22 @@ pub struct ImageInfo {
     pub is_built: bool,
     /// True if it was loaded from an archive, and has not been pulled or pushed since.
     pub is_loaded: bool,
+}
+
+impl From<&ImageInfo> for v1::ImageInfo {
+    fn from(image: &ImageInfo) -> Self {
+        v1::ImageInfo {
+            id: image.id.clone(),
+            tags: image.tags.clone(),
+            digests: image.digests.clone(),
+            size_bytes: image.size,
+            created_at_ms: image.created.as_millis(),
+            platform: Some((&image.platform).into()),
+            labels: image.labels.clone(),
+            built: image.is_built,
+            loaded: image.is_loaded,
+        }
+    }
 }
 
 /// Request to create an image from a container.
