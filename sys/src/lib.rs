@@ -1,4 +1,4 @@
-//! Linux helpers that several crates need: atomic replacement of files, recursive removal of folders, processes, mounts,
+//! Linux helpers that several crates need: atomic replacement of files, listing and removal of folders, the size of the memory, processes, mounts,
 //! Unix sockets that pass open files, netlink, listening sockets, long-lived TCP connections, look-ups of names, name servers, errors with their causes,
 //! the program's own build, work whose panic ends the process.
 
@@ -10,6 +10,7 @@ pub mod file;
 pub mod libraries;
 pub mod listener;
 pub mod lookup;
+pub mod machine;
 pub mod mount;
 pub mod netlink;
 pub mod process;
@@ -20,6 +21,7 @@ pub mod tcp;
 pub mod testing;
 pub mod tree;
 pub mod unix_socket;
+pub mod walk;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

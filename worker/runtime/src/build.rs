@@ -2,7 +2,7 @@
 //!
 //! [`Builder`] is the builder of the node. A build runs in a [`process`] of its own, whose [`program`] runs a [`job`]
 //! and requests images and containers from the daemon, its [`host`]. [`steps`] implements the instructions, [`state`]
-//! is the unfinished image, [`view`] reads its files without a mount, and [`layer`] writes archives of changes. The
+//! is the unfinished image, [`View`](crate::image::view::View) reads its files without a mount, and [`layer`] writes archives of changes. The
 //! result of each step is cached under a digest of all that it depends on (`build-cache.json` of the image store).
 //!
 //! ```text
@@ -39,7 +39,6 @@ mod step_list;
 mod steps;
 mod stubs;
 mod user_namespace;
-pub(crate) mod view;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,12 +62,13 @@ use tokio_stream::wrappers::ReceiverStream;
 pub use process::ProcessSettings;
 pub use program::{ARGUMENT, main};
 
+use swarm_sys::walk::size;
+
 use crate::container::{Containers, OpenError, Settings as Place};
 use crate::dockerfile::{Dockerfile, DockerfileError};
 use crate::image::unpack::UnpackError;
 use crate::image::{ImageStore, Reference, StoreError};
 use crate::user_namespace::{OF_BUILDS, Ranges};
-use crate::walk::size;
 use process::Process;
 
 /// `RAMFS_MAGIC` of linux/magic.h.

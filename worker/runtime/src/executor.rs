@@ -112,10 +112,11 @@ pub use swarm_worker_core::image_collection::Rules;
 use volumes::NodeVolumes;
 pub use web::web_sockets;
 
-use crate::limits::container_limits;
+use swarm_worker_shim::config::container_limits;
+
 use crate::log_driver::LogForwarder;
-use crate::path_check::PathChecks;
 use crate::user_namespace::{LayerOwners, Ranges};
+use crate::volume::path_check::PathChecks;
 
 /// Runs the containers of tasks on this machine.
 pub struct RuntimeExecutor {

@@ -45,6 +45,7 @@ mod tags;
 mod tar_reader;
 pub mod unpack;
 mod unused;
+pub(crate) mod view;
 
 #[cfg(test)]
 pub(crate) mod testing;

@@ -16,13 +16,9 @@ pub mod volume;
 mod device_filter;
 mod hosts_file;
 mod kernel_text;
-mod limits;
-mod machine;
-mod path_check;
 mod resolv_conf;
 mod sys;
 #[cfg(test)]
 mod testing;
 mod usage_history;
 mod user_namespace;
-mod walk;

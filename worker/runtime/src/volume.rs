@@ -21,12 +21,14 @@ mod generation;
 mod mount;
 pub(crate) mod outgoing;
 mod pack;
+pub(crate) mod path_check;
 mod pool;
 mod record;
 mod retire;
 pub mod saved;
 pub(crate) mod sent;
 pub(crate) mod snapshot;
+mod sys;
 mod turn;
 mod unpack;
 
@@ -48,6 +50,7 @@ use swarm_worker_shim::record::{Durability, read};
 pub(crate) use copy::Arriving;
 pub use generation::Outdated;
 use mount::Mounting;
+use path_check::PathChecks;
 use pool::Pool;
 pub use pool::missing_for_pool;
 pub(crate) use pool::{IMAGE as POOL_IMAGE, Watch};
@@ -57,8 +60,6 @@ pub use retire::Reason;
 use snapshot::Reusable;
 pub use turn::Turn;
 use turn::Turns;
-
-use crate::path_check::PathChecks;
 
 const MAKING: &str = ".making-";
 /// Size in bytes of the reserved space for a volume's record.

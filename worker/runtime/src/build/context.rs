@@ -13,10 +13,10 @@ use super::job::Job;
 use super::remote::is_remote;
 use super::state::State;
 use super::steps::copy_job;
-use super::view::View;
 use super::{BuildError, blocking, dockerfile, platform};
 use crate::dockerfile::{Dockerfile, Report};
 use crate::image::Digest;
+use crate::image::view::View;
 
 const IGNORE_FILE: &str = ".dockerignore";
 

@@ -14,8 +14,8 @@ use swarm_types::image::path_pattern::{PathPatterns, is_pattern, matches_name};
 
 use super::layer::{Dress, LayerWriter};
 use super::owner::ancestors;
-use super::view::{Found, View};
 use crate::image::Digest;
+use crate::image::view::{Found, View};
 
 /// Sources, target and options of one `COPY`, `ADD` or `WORKDIR`.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use super::copy::{CopyJob, expand};
 use super::host::Events;
 use super::job::Job;
 use super::layer::{Dress, LayerWriter};
-use super::view::View;
 use super::{BuildError, blocking};
+use crate::image::view::View;
 
 /// Name of the archive in the build's folder.
 const ARCHIVE: &str = "image-files.tar.gz";

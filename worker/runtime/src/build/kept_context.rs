@@ -9,12 +9,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use swarm_sys::walk::Walk;
 use swarm_types::time::Timestamp;
 use swarm_worker_executor::build::{BuildContextFile, BuildEvent, BuildEventKind, PREVIOUS_FOLDER};
 
 use super::host::Events;
 use crate::image::Digest;
-use crate::walk::Walk;
 
 /// Directory of the kept contexts, below that of all builds.
 pub(super) const FOLDER: &str = "contexts";

@@ -8,13 +8,13 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
+use swarm_sys::walk::{Entry, Walk, is_gone, open_plain};
 use tar::{Builder, EntryType, Header};
 
 use super::gzip::Gzip;
 use super::mode::Mode;
-use super::view::{is_opaque, is_whiteout};
 use crate::image::Digest;
-use crate::walk::{Entry, Walk, is_gone, open_plain};
+use crate::image::view::{is_opaque, is_whiteout};
 
 /// A finished layer.
 #[derive(Debug)]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_types::task::resources;
 use swarm_worker_executor::build::Build;
+use swarm_worker_shim::config::container_limits;
 use swarm_worker_shim::config::{Limits, Rlimit};
 
 use super::disk::is_full;
 use super::host::Ended;
-use crate::limits::container_limits;
 
 /// Limits of the container of each step.
 #[derive(Clone, Serialize, Deserialize)]

@@ -39,7 +39,7 @@ pub struct ProcessSettings {
 impl Default for ProcessSettings {
     /// Uses this program, even after its file has been replaced, and half of the machine's memory.
     fn default() -> Self {
-        let memory_bytes = crate::machine::memory().0 / 2;
+        let memory_bytes = swarm_sys::machine::memory().0 / 2;
         ProcessSettings { program: "/proc/self/exe".into(), memory_bytes }
     }
 }

@@ -10,9 +10,9 @@ use super::copy::Source;
 use super::job::Job;
 use super::repository::Repository;
 use super::source::{archive, download};
-use super::view::View;
 use super::{BuildError, blocking};
 use crate::dockerfile::Copy;
+use crate::image::view::View;
 
 /// Build argument with which the main context keeps the folder `.git` of its repository, as in BuildKit.
 const KEEPS_HISTORY: &str = "BUILDKIT_CONTEXT_KEEP_GIT_DIR";

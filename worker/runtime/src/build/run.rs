@@ -17,11 +17,11 @@ use super::job::Job;
 use super::state::State;
 use super::steps::Stages;
 use super::stubs::Stubs;
-use super::view::View;
 use super::{BuildError, blocking};
 use crate::dockerfile::{Command, Mount, MountKind, Run, RunNetwork};
 use crate::hosts_file::own_hosts;
 use crate::image::Digest;
+use crate::image::view::View;
 use crate::resolv_conf::{resolv_conf_of_host, resolv_conf_of_node};
 
 /// Path in the container of a here-document that is run as a program.

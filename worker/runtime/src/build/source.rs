@@ -13,10 +13,10 @@ use time::format_description::well_known::Rfc2822;
 
 use super::BuildError;
 use super::copy::{Source, expand};
-use super::view::View;
 use crate::dockerfile::HereDoc;
 use crate::image::Digest;
 use crate::image::unpack::{Limits, unpack_files};
+use crate::image::view::View;
 
 /// Time without data after which a download fails.
 const STALL: Duration = Duration::from_secs(60);

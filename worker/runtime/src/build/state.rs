@@ -10,8 +10,8 @@ use swarm_worker_core::image_config::DEFAULT_PATH;
 
 use super::host::{Base, Done};
 use super::step_list::{STEPS, list_steps};
-use super::view::View;
 use crate::image::Digest;
+use crate::image::view::View;
 
 /// Docker's default shell for steps and commands.
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];

@@ -13,12 +13,12 @@ use super::layer::Dress;
 use super::mode::Mode;
 use super::source::{archive, here_doc};
 use super::state::State;
-use super::view::View;
 use super::{BuildError, blocking, check_platform, owner, platform};
 use crate::dockerfile::{
     Copy, Dockerfile, Instruction, Mount, MountKind, Run, RunNetwork, Start, Step, expand, expand_document,
 };
 use crate::image::Digest;
+use crate::image::view::View;
 
 /// The stage that is built, and the finished stages whose files it can use.
 pub(super) struct Stages<'a> {

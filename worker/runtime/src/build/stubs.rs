@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::owner::ancestors;
-use super::view::View;
+use crate::image::view::View;
 
 /// Mount points of a step, with the directories above them.
 pub(super) struct Stubs {

@@ -37,7 +37,7 @@ impl Containers {
     pub(crate) async fn remove_layer(&self, id: &str) -> io::Result<u64> {
         let (turn, layer) = (self.turn(id).await, self.changes_dir(id));
         let removed = tokio::task::spawn_blocking(move || {
-            let (_turn, bytes) = (turn, crate::walk::size(&layer));
+            let (_turn, bytes) = (turn, swarm_sys::walk::size(&layer));
             tree::remove_if_exists(&layer).map(|()| bytes)
         });
         removed.await?

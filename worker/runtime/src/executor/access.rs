@@ -82,7 +82,7 @@ impl TaskAccess for NodeContainers {
     }
     fn usage(&self) -> BoxFuture<'_, Result<NodeUsage, ExecError>> {
         let all = self.clone();
-        Box::pin(blocking(move || all.usage.read(all.all(), crate::machine::memory().0)))
+        Box::pin(blocking(move || all.usage.read(all.all(), swarm_sys::machine::memory().0)))
     }
     fn machine_usage(&self) -> BoxFuture<'_, Result<Counters, ExecError>> {
         Box::pin(blocking(|| Ok(machine::usage(&|path| std::fs::read_to_string(path).unwrap_or_default()))))

@@ -1,5 +1,6 @@
 //! Describes this machine and its resources.
 
+use swarm_sys::machine::memory;
 use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::placement::Platform;
@@ -7,7 +8,6 @@ use swarm_types::task::resources::{NANO_CPU, Resources};
 
 use super::Settings;
 use crate::cgroup::Controllers;
-use crate::machine::memory;
 
 /// Returns the description of this node for the managers.
 pub(super) fn describe(settings: &Settings, controllers: &Controllers) -> NodeDescription {

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use swarm_sys::file;
+use swarm_sys::walk::usage;
 use swarm_types::time::Clock;
 use swarm_worker_core::disk_pressure::{Consumer, Pressure, Shortage, describe};
 use swarm_worker_core::image_collection::Disk;
@@ -19,7 +20,6 @@ use super::containers::NodeContainers;
 use super::images::{Collector, is_no_space};
 use super::{blocking, temporary};
 use crate::volume::{POOL_IMAGE, Volumes};
-use crate::walk::usage;
 
 /// Interval of the measurements, and the shortest time between two.
 const PERIOD: Duration = Duration::from_secs(10);

@@ -5,13 +5,13 @@ use swarm_types::task::Task;
 use swarm_worker_core::container::plan;
 use swarm_worker_executor::ExecError;
 use swarm_worker_shim::capability::Set;
+use swarm_worker_shim::config::container_limits;
 use swarm_worker_shim::config::{ContainerConfig, Isolation, Limits, Mount};
 use swarm_worker_shim::seccomp;
 
 use super::config::image_config;
 use super::{RuntimeExecutor, fatal, temporary};
 use crate::container::CreateError;
-use crate::limits::container_limits;
 
 impl RuntimeExecutor {
     pub(super) async fn make_files(&self, task: &Task) -> Result<(), ExecError> {

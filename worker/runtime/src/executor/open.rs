@@ -29,9 +29,9 @@ use super::volumes::NodeVolumes;
 use crate::build::{Builder, ProcessSettings};
 use crate::container::OpenError;
 use crate::image::{ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings};
-use crate::path_check::PathChecks;
 use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};
 use crate::volume::Volumes;
+use crate::volume::path_check::PathChecks;
 use crate::volume::saved::{Saving, open_folder};
 
 /// Settings of a node's runtime.

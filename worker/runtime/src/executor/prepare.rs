@@ -13,8 +13,8 @@ use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::{Containers, State};
 use crate::image::Image;
-use crate::path_check::PathState;
 use crate::user_namespace::allow_tun;
+use crate::volume::path_check::PathState;
 
 impl RuntimeExecutor {
     pub(super) async fn prepare(&self, task: &Task) -> Result<(), ExecError> {

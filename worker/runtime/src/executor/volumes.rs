@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use swarm_sys::error::chain;
+use swarm_sys::walk::size;
 use swarm_types::container::volume::named;
 use swarm_types::container::{MountKind, VolumeMount};
 use swarm_types::id::TaskId;
@@ -37,7 +38,6 @@ use super::containers::NodeContainers;
 use super::{blocking, fatal, temporary};
 use crate::volume::saved::Saving;
 use crate::volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
-use crate::walk::size;
 use copy::{FinalPasses, Reader, Writer};
 
 /// Mounts of volumes by target path.
@@ -354,7 +354,7 @@ impl VolumeService for NodeVolumes {
         Box::new(import::DirectoryReader::new(self.store.clone(), directory, start))
     }
     fn directory_size(&self, directory: PathBuf) -> BoxFuture<'_, Result<u64, ExecError>> {
-        Box::pin(copy::blocking(move || Ok(crate::walk::size(&directory))))
+        Box::pin(copy::blocking(move || Ok(swarm_sys::walk::size(&directory))))
     }
     fn writer(&self) -> Box<dyn VolumeWriter> {
         Box::new(Writer::new(self.clone()))

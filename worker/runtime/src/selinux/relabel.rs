@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
-use crate::walk::Walk;
+use swarm_sys::walk::Walk;
 
 const ATTRIBUTE: &str = "security.selinux";
 /// Folders that the host's own programs could not use any more with the label of containers.

@@ -8,11 +8,12 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use swarm_sys::walk::Walk;
+
 use super::attributes::Attributes;
 use super::entry::{Kind, Segment};
 use super::pack::{look, open};
 use super::unpack::parent_of;
-use crate::walk::Walk;
 
 /// Size in bytes from which a file is looked for under other paths. Postgres renames its logs of 16 MiB to reuse them.
 const RENAMED_MIN: u64 = 1 << 20;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
-use crate::sys::{FileExtent, fiemap};
+use crate::volume::sys::{FileExtent, fiemap};
 
 // Flags of linux/fiemap.h.
 const LAST: u32 = 0x1;

@@ -24,7 +24,7 @@ use tokio::process::Command;
 use tokio::sync::OwnedMutexGuard;
 
 use super::{VolumeError, Volumes, disk};
-use crate::path_check::PathState;
+use crate::volume::path_check::PathState;
 
 /// Time limit for mounting a volume from a file server.
 const PATIENCE: Duration = Duration::from_secs(30);

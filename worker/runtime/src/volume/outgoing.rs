@@ -8,6 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use swarm_sys::walk::{Walk, size};
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_executor::volume::{ReadSnapshots, VolumeContent, VolumeStart};
 
@@ -18,7 +19,6 @@ use super::pack::{PIECE, pack_against};
 use super::sent::Sent;
 use super::snapshot::Pinned;
 use super::{Reason, VolumeError, Volumes, disk};
-use crate::walk::{Walk, size};
 
 /// A volume that is being read. Its methods block.
 pub(crate) struct Outgoing {

@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use swarm_sys::error::chain;
+use swarm_sys::walk::Walk;
 use swarm_sys::{file, tree};
 use swarm_types::container::volume::DATA_DIR;
 use swarm_types::id::SnapshotId;
@@ -20,7 +21,6 @@ use swarm_types::volume::snapshot::SnapshotKind;
 use super::mount::{is_mounted, unmount};
 use super::pool::{DIR, is_pooled};
 use super::{MAKING, Record, VolumeError, Volumes, disk};
-use crate::walk::Walk;
 
 /// Reason why data may be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

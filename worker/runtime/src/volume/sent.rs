@@ -15,7 +15,7 @@ use ring::digest::SHA256;
 
 use super::entry::Segment;
 use super::pack::{PIECE, read_at};
-use crate::sys::write_back;
+use crate::volume::sys::write_back;
 
 /// Size in bytes of the parts in which a file is compared. Databases change single pages of 8 or 16 KiB.
 const BLOCK: usize = 8 << 10;

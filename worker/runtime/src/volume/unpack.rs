@@ -22,7 +22,7 @@ use super::attributes::{Attributes, remove_default_acl};
 use super::digest::{Digest, FileDigest};
 use super::entry::{self, Entry, Kind, Segment, invalid};
 use super::pack::{PIECE, below, itself, look, shown};
-use crate::sys::begin_write_back;
+use crate::volume::sys::begin_write_back;
 
 /// Number of bytes of a file after which the disk begins to write them, while more arrive.
 const CACHED: usize = 16 << 20;

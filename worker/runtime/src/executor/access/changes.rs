@@ -6,13 +6,13 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use swarm_sys::walk::{Entry, Walk};
 use swarm_types::id::TaskId;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::task_access::{ChangedFile, FileChange};
 
 use super::super::temporary;
 use crate::container::Containers;
-use crate::walk::{Entry, Walk};
 
 pub(super) fn list(containers: &Containers, task: TaskId) -> Result<Vec<ChangedFile>, ExecError> {
     let config = containers.config(task.as_str());

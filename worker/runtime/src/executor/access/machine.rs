@@ -1,9 +1,9 @@
 //! Resource usage of the whole machine, from files of the kernel.
 
+use swarm_sys::machine::memory_in;
 use swarm_worker_executor::usage::Counters;
 
 use super::usage::network;
-use crate::machine::memory_in;
 
 /// Nanoseconds of a clock tick in `/proc/stat`. User space sees 100 ticks a second on every architecture of ours.
 const TICK_NS: u64 = 10_000_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use nix::sys::statvfs::{Statvfs, statvfs};
+use swarm_sys::machine::memory;
 use swarm_types::meta::Labels;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_core::image_collection::{Disk, Rules, Unused, to_remove};
@@ -17,7 +18,6 @@ use super::registry::is_no_space;
 use crate::build::Builder;
 use crate::container::{Containers, State};
 use crate::image::ImageStore;
-use crate::machine::memory;
 
 /// Time limit for a manager to name the images of services.
 const MANAGER_LIMIT: Duration = Duration::from_secs(5);

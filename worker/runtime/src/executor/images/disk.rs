@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_sys::walk::size;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
 use swarm_worker_executor::ExecError;
@@ -15,7 +16,6 @@ use super::info;
 use crate::build::Builder;
 use crate::container::State;
 use crate::image::{self, ImageStore};
-use crate::walk::size;
 
 /// Removes unused images. Blocks on the disk.
 pub(super) fn prune(

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use swarm_sys::lock;
+use swarm_sys::walk::size;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::volume::{ReadSnapshots, VolumePiece, VolumeReader, VolumeReading, VolumeStart};
 use tokio::sync::mpsc;
@@ -14,7 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::copy::{Piece, Sender, WINDOW, blocking, threads};
 use crate::volume::Volumes;
 use crate::volume::sent::Sent;
-use crate::walk::size;
 
 pub(super) struct DirectoryReader {
     store: Volumes,

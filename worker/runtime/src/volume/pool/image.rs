@@ -16,7 +16,7 @@ use swarm_sys::file;
 use swarm_worker_core::pool::UNIT_BYTES;
 
 use super::failed;
-use crate::sys;
+use crate::volume::sys;
 
 const LOOP_CONTROL: &str = "/dev/loop-control";
 const BLOCK_BYTES: u64 = 4096;

@@ -14,8 +14,8 @@ use nix::sys::statfs::statfs;
 use swarm_sys::file;
 
 use super::{DIR, space};
-use crate::sys::reflink;
 use crate::volume::Volumes;
+use crate::volume::sys::reflink;
 
 impl Volumes {
     /// True if the data of a volume can have snapshots.

@@ -186,7 +186,7 @@ fn detach(record: &mut Record) {
 /// Moves the directory of a volume to `place`, in one step even if another one exists there. That one is at `from` then.
 fn put_in_place(from: &Path, place: &Path) -> io::Result<()> {
     match place.exists() {
-        true => crate::sys::exchange(from, place).map_err(|e| {
+        true => crate::volume::sys::exchange(from, place).map_err(|e| {
             let why = "the file system cannot swap directories atomically: remove the volume first";
             if e.kind() == io::ErrorKind::InvalidInput { io::Error::other(why) } else { e }
         }),

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use swarm_sys::error::chain;
+use swarm_sys::walk::Walk;
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_repository::BLOB_MIN;
 
@@ -17,7 +18,6 @@ use super::super::snapshot::Pinned;
 use super::super::unpack::parent_of;
 use super::super::{Reason, VolumeError, Volumes};
 use super::snapshot::Origin;
-use crate::walk::Walk;
 
 /// Size in bytes from which only the changed parts of a file are read. A smaller one has few blobs.
 const LARGE: u64 = 4 << 20;

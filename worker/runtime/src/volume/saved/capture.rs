@@ -20,7 +20,7 @@ use swarm_worker_repository::{Failures, Node, ReadSource, ReadSourceEntry, Repos
 use super::super::pack::open;
 use super::mirror::{Mirror, Report, State, check_room, create, state};
 use super::source::{Contents, Drafted, VolumeSource};
-use crate::sys::reflink;
+use crate::volume::sys::reflink;
 
 /// Size in bytes from which a file has a copy of its own. Smaller ones are appended to one file.
 const LARGE: u64 = 4 << 20;

@@ -18,7 +18,7 @@ use swarm_types::hash::sip;
 use super::super::pack::read_at;
 use super::process::reserve;
 use super::source::SETTLED_MS;
-use crate::sys::write_back;
+use crate::volume::sys::write_back;
 
 /// Size in bytes of the parts in which a file is compared.
 const BLOCK: usize = 64 << 10;

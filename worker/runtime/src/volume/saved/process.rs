@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use swarm_sys::tree;
+use swarm_sys::walk::size;
 use swarm_types::id::NodeId;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::saved_volume::Repository;
@@ -22,7 +23,6 @@ use super::message::{Message, Request, Work};
 use super::program::ARGUMENT;
 use super::watchdog;
 use crate::container::Containers;
-use crate::walk::size;
 
 /// Size in bytes from which the cache of the index is deleted and made anew.
 const CACHE_MAX: u64 = 1 << 30;
@@ -78,7 +78,7 @@ impl Saving {
         let bounded = cache.clone();
         let bound = move || if size(&bounded) > CACHE_MAX { tree::remove(&bounded) } else { Ok(()) };
         tokio::task::spawn_blocking(bound).await.map_err(io::Error::other).flatten().map_err(failed)?;
-        let memory_bytes = (crate::machine::memory().0 / 4).max(MEMORY_MIN);
+        let memory_bytes = (swarm_sys::machine::memory().0 / 4).max(MEMORY_MIN);
         let limits = Limits { memory_bytes, pids: TASKS_MAX, ..Limits::default() };
         let id = format!("backup-{}", self.number());
         let cgroup = self

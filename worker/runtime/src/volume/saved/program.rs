@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use swarm_sys::lock;
+use swarm_sys::walk::size;
 use swarm_types::time::Clock;
 use swarm_worker_executor::saved_volume::SaveMethod;
 use swarm_worker_repository::jiff::{Timestamp, tz::TimeZone};
@@ -26,8 +27,7 @@ use super::message::{CLUSTER_ID, Message, Request, Work, describe, tag};
 use super::restore::{ArchiveError, archive};
 use super::source::{AtEnd, Drafted, Pass, VolumeSource};
 use super::watchdog::Watchdog;
-use crate::sys::{run_in_background, run_in_foreground};
-use crate::walk::size;
+use crate::volume::sys::{run_in_background, run_in_foreground};
 
 /// First argument with which the daemon's program works on a repository. The control groups to enter follow.
 pub const ARGUMENT: &str = "--repository";

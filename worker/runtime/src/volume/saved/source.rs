@@ -22,7 +22,7 @@ use swarm_worker_repository::{
 use super::super::attributes::Attributes;
 use super::super::pack::{itself, look, open};
 use super::node::metadata;
-use crate::sys::write_back;
+use crate::volume::sys::write_back;
 
 /// Age from which a change cannot have the same time as one that follows, as in `sent.rs`.
 pub(super) const SETTLED_MS: i64 = 3000;

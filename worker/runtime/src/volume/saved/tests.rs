@@ -16,6 +16,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use swarm_sys::lock;
+use swarm_sys::walk::Walk;
 use swarm_types::container::VolumeMount;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_executor::saved_volume::{SaveMethod, SavedVolume};
@@ -29,7 +30,6 @@ use super::message::{Marks, Message, Request, Work};
 use super::program::Job;
 use super::source::{AtEnd, Drafted, Pass, VolumeSource};
 use crate::volume::Volumes;
-use crate::walk::Walk;
 
 const PASSWORD: &str = "a password";
 

@@ -15,7 +15,7 @@ use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
 
 use super::super::attributes::Attributes;
 use super::super::extent::ExtentMap;
-use crate::sys::{copy_nocow_flag, reflink, reflink_range};
+use crate::volume::sys::{copy_nocow_flag, reflink, reflink_range};
 
 /// Most bytes that are cloned in one call, during which programs cannot write to the file.
 const PIECE: u64 = 16 << 20;

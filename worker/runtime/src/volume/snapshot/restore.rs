@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::unistd::syncfs;
+use swarm_sys::walk::{Walk, is_gone, open_plain};
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_executor::snapshot::{Replaced, RestoreSnapshot};
 
@@ -19,7 +20,6 @@ use super::super::retire::Temporary;
 use super::super::{Record, VolumeError, Volumes, disk};
 use super::inode::parent_of;
 use super::{Pinned, check_name, clone_tree};
-use crate::walk::{Walk, is_gone, open_plain};
 
 impl Volumes {
     /// Returns the bytes of a volume's files that it does not share with one of its snapshots.

@@ -293,7 +293,7 @@ fn cached_changes_are_written_before_the_next_pass() {
     file.write_all_at(b"row", 4096).unwrap();
     taking.prepare().unwrap();
     // From this offset on, the call itself writes nothing.
-    let hole = crate::sys::fiemap(file.as_fd(), 4096).unwrap()[0];
+    let hole = crate::volume::sys::fiemap(file.as_fd(), 4096).unwrap()[0];
     assert!(hole.logical <= 4096 && hole.flags & DELAYED == 0, "{:x}", hole.flags);
 }
 

@@ -67,7 +67,7 @@ pub(super) fn run(command: &mut Command) {
 /// True if the kernel has Btrfs. Prints the reason if not.
 pub(super) fn has_btrfs() -> bool {
     let is_missing =
-        crate::sys::open_file_system(c"btrfs").is_err_and(|e| e.raw_os_error() == Some(libc::ENODEV));
+        crate::volume::sys::open_file_system(c"btrfs").is_err_and(|e| e.raw_os_error() == Some(libc::ENODEV));
     if is_missing {
         swarm_sys::testing::skip("this kernel has no Btrfs");
     }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::stat::Mode;
 use nix::time::{ClockId, clock_gettime};
+use swarm_sys::walk::Walk;
 use swarm_types::id::{IdSource, Seed, SnapshotId};
 use swarm_types::time::{Clock, Timestamp};
 use swarm_types::volume::snapshot::SnapshotKind;
@@ -22,7 +23,6 @@ use super::machine::{BTRFS, EXT4, FileSystem, Machine, XFS, has_btrfs, run, send
 use super::power_loss::setting;
 use crate::volume::Reason;
 use crate::volume::{Record, VolumeError, Volumes};
-use crate::walk::Walk;
 
 /// Time after which a change is settled by [`Ahead`]: longer than a step of the kernel's clock.
 const SETTLING: Duration = Duration::from_millis(25);
@@ -156,7 +156,7 @@ fn change(data: &Path, random: &mut IdSource) -> io::Result<()> {
         6 => allocate(FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE),
         7 => allocate(FallocateFlags::empty()),
         8..=10 => fs::rename(&one, other),
-        11 => crate::sys::exchange(&one, &other),
+        11 => crate::volume::sys::exchange(&one, &other),
         12 | 13 => fs::hard_link(&one, other),
         14 | 15 => fs::create_dir_all(&one),
         16 if number % 2 == 0 => symlink("nowhere/at/all", &one),

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use swarm_sys::walk::size;
 use swarm_worker_executor::saved_volume::SaveMethod;
 use swarm_worker_repository::{Kind, RepositoryError, Writer};
 
 use super::super::message::{Message, describe};
 use super::super::snapshot::{Origin, SnapshotSource, snapshot_tag};
 use super::{Job, path, source_of};
-use crate::walk::size;
 
 impl Job {
     pub(super) fn save_snapshots(

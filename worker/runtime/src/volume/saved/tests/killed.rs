@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use super::{Node, Now, PASSWORD, noise, save};
 use crate::container::{Containers, Settings};
-use crate::sys::set_priority;
 use crate::volume::saved::{Message, Saving, Work};
+use crate::volume::sys::set_priority;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 

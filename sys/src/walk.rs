@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
 /// Iterator over all entries: a directory comes before its content, ordered by name. Deleted entries are left out.
-pub(crate) struct Walk {
+pub struct Walk {
     root: File,
     /// Remaining paths, the next one last.
     ahead: Vec<PathBuf>,
@@ -22,12 +22,12 @@ pub(crate) struct Walk {
 }
 
 /// Returns the disk usage in bytes below a directory. Each file counts once, and unreadable ones do not count.
-pub(crate) fn size(dir: &Path) -> u64 {
+pub fn size(dir: &Path) -> u64 {
     usage(dir).0
 }
 
 /// Returns the [`size`] of a directory, and the number of inodes below it.
-pub(crate) fn usage(dir: &Path) -> (u64, u64) {
+pub fn usage(dir: &Path) -> (u64, u64) {
     let mut seen = BTreeSet::new();
     let files = Walk::new(dir).into_iter().flatten().flatten().map(|entry| entry.about);
     files
@@ -36,16 +36,16 @@ pub(crate) fn usage(dir: &Path) -> (u64, u64) {
 }
 
 /// A file, directory or link.
-pub(crate) struct Entry {
+pub struct Entry {
     /// Path relative to the root.
-    pub(crate) path: PathBuf,
+    pub path: PathBuf,
     /// Path for system calls that do not follow links in its last part. Valid until the next entry is read.
-    pub(crate) real: PathBuf,
-    pub(crate) about: Metadata,
+    pub real: PathBuf,
+    pub about: Metadata,
 }
 
 impl Walk {
-    pub(crate) fn new(root: &Path) -> io::Result<Walk> {
+    pub fn new(root: &Path) -> io::Result<Walk> {
         let root = File::open(root)?;
         let mut walk = Walk { root, ahead: Vec::new(), folder: None };
         walk.look_into(Path::new(""))?;
@@ -102,12 +102,12 @@ fn here(folder: &OwnedFd) -> PathBuf {
 }
 
 /// True if the file was deleted, or replaced by one of another type.
-pub(crate) fn is_gone(e: &io::Error) -> bool {
+pub fn is_gone(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP | libc::EINVAL))
 }
 
 /// Opens a regular file only, as some devices act when they are opened.
-pub(crate) fn open_plain(path: &Path) -> io::Result<File> {
+pub fn open_plain(path: &Path) -> io::Result<File> {
     let found =
         File::options().read(true).custom_flags((OFlag::O_PATH | OFlag::O_NOFOLLOW).bits()).open(path)?;
     match found.metadata()?.is_file() {

@@ -10,13 +10,14 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 
-use crate::dockerfile::TEXT_MAX;
+use swarm_types::defaults::MAX_DOCKERFILE_BYTES;
+
 use crate::image::unpack::OPAQUE_XATTR;
 
 /// Limit of symbolic links followed for one path, the same as in the kernel.
 const LINKS_MAX: u32 = 40;
 /// Size limit in bytes for a file that is read as a whole: a Dockerfile, or the users of an image.
-const WHOLE_MAX: u64 = TEXT_MAX as u64;
+const WHOLE_MAX: u64 = MAX_DOCKERFILE_BYTES as u64;
 
 /// Layers, topmost first.
 #[derive(Debug, Clone, Default)]
@@ -25,7 +26,7 @@ pub(crate) struct View(Vec<PathBuf>);
 /// A file of the view, with its real path.
 #[derive(Debug, Clone)]
 pub(crate) struct Found {
-    pub(super) real: PathBuf,
+    pub(crate) real: PathBuf,
     pub(crate) about: Metadata,
 }
 
@@ -45,7 +46,7 @@ impl View {
     }
 
     /// Returns the view of one directory.
-    pub(super) fn of_dir(dir: PathBuf) -> View {
+    pub(crate) fn of_dir(dir: PathBuf) -> View {
         View(vec![dir])
     }
 
@@ -156,11 +157,11 @@ fn look(layer: &Path, path: &Path) -> io::Result<There> {
     Ok(There::It(Found { real: at, about }))
 }
 
-pub(super) fn is_whiteout(about: &Metadata) -> bool {
+pub(crate) fn is_whiteout(about: &Metadata) -> bool {
     about.file_type().is_char_device() && about.rdev() == 0
 }
 
-pub(super) fn is_opaque(dir: &Path) -> io::Result<bool> {
+pub(crate) fn is_opaque(dir: &Path) -> io::Result<bool> {
     match xattr::get(dir, OPAQUE_XATTR) {
         Ok(value) => Ok(value.is_some_and(|value| value == b"y")),
         Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTSUP | libc::ENODATA | libc::EPERM)) => Ok(false),

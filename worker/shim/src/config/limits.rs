@@ -2,10 +2,11 @@
 
 use swarm_types::standalone::settings::StandaloneSettings;
 use swarm_types::task::resources;
-use swarm_worker_shim::config::Limits;
+
+use super::Limits;
 
 /// Returns the limits of a container, or of a build's step.
-pub(crate) fn container_limits(limits: resources::Limits, settings: &StandaloneSettings) -> Limits {
+pub fn container_limits(limits: resources::Limits, settings: &StandaloneSettings) -> Limits {
     let resources::Limits { nano_cpus, memory_bytes, pids } = limits;
     let swap_bytes = match settings.memory_and_swap_bytes {
         0 => None,
