@@ -46,6 +46,24 @@ pub trait Cgroup: Send + Sync + 'static {
     fn remove(&self) -> bool;
 }
 
+/// Limits of the control group of a job.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Memory of all its processes.
+    pub memory_bytes: u64,
+    /// Number of its processes and threads.
+    pub pids: u64,
+}
+
+/// Source of the control groups of jobs.
+pub trait Cgroups: Send + Sync {
+    /// Creates the control group of the job `id`.
+    ///
+    /// # Errors
+    /// The step that has failed, and its cause.
+    fn create(&self, id: &str, limits: Limits) -> Result<Box<dyn Cgroup>, String>;
+}
+
 /// Destination of the standard error of a job.
 #[derive(Debug)]
 pub enum Stderr {
@@ -75,11 +93,11 @@ impl Job {
     pub fn start(
         program: &Path,
         argument: &str,
-        cgroup: impl Cgroup,
+        cgroup: Box<dyn Cgroup>,
         stdout: Stdio,
         stderr: Stderr,
     ) -> io::Result<(Job, ChildStdin)> {
-        let cgroup = OwnedCgroup(Arc::new(cgroup));
+        let cgroup = OwnedCgroup(Arc::from(cgroup));
         let mut command = Command::new(program);
         command.arg(argument).args(cgroup.0.dirs()).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(stdout).stderr(match &stderr {

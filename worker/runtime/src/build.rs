@@ -26,26 +26,24 @@ mod kept_context;
 mod layer;
 mod limits;
 mod mode;
-mod network;
 mod owner;
 mod process;
 mod program;
 mod remote;
 mod repository;
 mod run;
+mod runtime;
 mod source;
 mod state;
 mod step_list;
 mod steps;
 mod stubs;
-mod user_namespace;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -55,20 +53,19 @@ use swarm_sys::error::chain;
 use swarm_sys::tree;
 use swarm_types::time::Clock;
 use swarm_worker_executor::build::{Build, BuildEvent};
-use swarm_worker_executor::{ArchiveStream, ExecError, OtherNodes, TaskNetworks};
+use swarm_worker_executor::{ArchiveStream, ExecError, OtherNodes};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 pub use process::ProcessSettings;
 pub use program::{ARGUMENT, main};
+pub use runtime::{Container, Ended, Runtime, StepId, StepNetwork};
 
 use swarm_sys::walk::size;
 
-use crate::container::{Containers, OpenError, Settings as Place};
 use crate::dockerfile::{Dockerfile, DockerfileError};
 use crate::image::unpack::UnpackError;
 use crate::image::{ImageStore, Reference, StoreError};
-use crate::user_namespace::{OF_BUILDS, Ranges};
 use process::Process;
 
 /// `RAMFS_MAGIC` of linux/magic.h.
@@ -123,61 +120,47 @@ impl BuildError {
 /// Builds images on this node.
 pub struct Builder {
     images: ImageStore,
-    containers: Containers,
+    runtime: Arc<dyn Runtime>,
     dir: PathBuf,
     clock: Arc<dyn Clock>,
-    /// Parent of the control groups of all builds and of their containers.
-    cgroup_parent: String,
     process: ProcessSettings,
     /// Locked while the directory of secrets is mounted.
     secrets: Mutex<()>,
     next: AtomicU64,
     /// Each running build holds a read lock.
     running: tokio::sync::RwLock<()>,
-    /// Networks for the steps; none: they have that of the node.
-    networks: OnceLock<Arc<dyn TaskNetworks>>,
-    /// Ids of the builds' user namespaces.
-    ranges: Ranges,
     /// Source of the steps that other nodes have cached; none: this node is in no cluster.
     others: RwLock<Option<Arc<dyn OtherNodes>>>,
 }
 
 impl Builder {
-    /// Creates the builder with its files in `dir`. `place` configures its containers, and `process` the processes of
-    /// its builds.
-    ///
-    /// # Errors
-    /// If the directories or control groups cannot be created.
-    pub fn open(
+    /// Creates the builder with its files in `dir`. `process` configures the processes of its builds.
+    pub fn new(
         images: ImageStore,
         dir: PathBuf,
-        place: Place,
+        runtime: Arc<dyn Runtime>,
         process: ProcessSettings,
         clock: Arc<dyn Clock>,
-    ) -> Result<Self, OpenError> {
-        let root = dir.join("containers");
-        let cgroup_parent = format!("{}/build", place.cgroup_parent.trim_end_matches('/'));
-        let place = Place { root, cgroup_parent: cgroup_parent.clone(), ..place };
-        let containers = Containers::open(place, clock.clone())?;
-        let (secrets, next) = (Mutex::default(), AtomicU64::new(1));
-        let networks = OnceLock::new();
-        let ranges = Ranges::open(dir.join("id-ranges"), OF_BUILDS);
-        Ok(Builder {
+    ) -> Self {
+        Builder {
             images,
-            containers,
+            runtime,
             dir,
             clock,
-            cgroup_parent,
             process,
-            secrets,
-            next,
-            networks,
-            ranges,
+            secrets: Mutex::default(),
+            next: AtomicU64::new(1),
             others: RwLock::default(),
             running: tokio::sync::RwLock::default(),
-        })
+        }
     }
 
+    /// True if user namespaces are on for this node, whose state folder contains the builder's.
+    pub(crate) fn are_user_namespaces_on(&self) -> bool {
+        self.dir.parent().is_some_and(swarm_worker_executor::user_namespaces::are_on)
+    }
+
+    /// Sets the source of the steps that other nodes have cached.
     pub(crate) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
         *self.others.write().unwrap_or_else(PoisonError::into_inner) = Some(others);
     }
@@ -187,16 +170,7 @@ impl Builder {
     /// # Errors
     /// If a container or a file cannot be removed.
     pub async fn recover(&self) -> std::io::Result<()> {
-        for found in self.containers.recover().await? {
-            self.containers.remove(&found.id).await.map_err(std::io::Error::other)?;
-        }
-        self.ranges.keep_only(&BTreeSet::new())?;
-        // A build ends with its daemon, so these groups are empty.
-        for id in self.containers.controllers().ids(&self.cgroup_parent) {
-            if id.starts_with('b') {
-                self.containers.controllers().remove(&self.cgroup_parent, &id);
-            }
-        }
+        self.runtime.recover().await?;
         for dir in ["tmp", "secrets"] {
             let Ok(entries) = fs::read_dir(self.dir.join(dir)) else { continue };
             for path in entries.flatten().map(|entry| entry.path()) {
@@ -204,12 +178,6 @@ impl Builder {
             }
         }
         Ok(())
-    }
-
-    /// Returns the parent of the builds' control groups. Its children have all controllers, and [`Builder::recover`]
-    /// removes those whose names begin with `b`.
-    pub(crate) fn cgroup_parent(&self) -> &str {
-        &self.cgroup_parent
     }
 
     /// Returns the directories with files that only make later builds faster.
@@ -257,7 +225,7 @@ impl Builder {
                 Err(e) => return drop(events.send(Err(ExecError::Fatal(chain(&e)))).await),
             };
             if has_user_namespace {
-                builder.take_range(&id);
+                builder.runtime.use_user_namespace(&id);
             }
             let done = tokio::select! {
                 done = Box::pin(process.run(context)) => Some(done),
@@ -291,15 +259,8 @@ impl Builder {
 
     /// Removes the containers and secrets of a build that has ended.
     async fn clean(&self, id: &str) {
+        self.runtime.clean(id).await;
         let of_build = format!("{id}-");
-        let left = self.containers.list().unwrap_or_default().into_iter().map(|(container, _)| container);
-        for container in left.filter(|container| container.starts_with(&of_build)) {
-            if let Err(error) = self.containers.remove(&container).await {
-                tracing::warn!(container, %error, "a build container is left behind until the daemon restarts");
-            }
-        }
-        self.remove_network(id).await;
-        self.release_range(id);
         for entry in fs::read_dir(self.dir.join("secrets")).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(&of_build) {
                 drop(fs::remove_file(entry.path())); // in memory, and removed at the next start

@@ -23,6 +23,7 @@ use swarm_worker_shim::config::Limits;
 use crate::device_filter;
 use devices::restrict_devices;
 pub(crate) use devices::with_devices;
+pub use job::JobCgroups;
 use limit::writes;
 pub(crate) use usage::UsageFiles;
 pub use usage::{DiskStats, Stats};

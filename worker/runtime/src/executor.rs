@@ -114,6 +114,7 @@ pub use web::web_sockets;
 
 use swarm_worker_shim::config::container_limits;
 
+use crate::build_steps::BuildSteps;
 use crate::log_driver::LogForwarder;
 use crate::user_namespace::{LayerOwners, Ranges};
 use crate::volume::path_check::PathChecks;
@@ -126,6 +127,7 @@ pub struct RuntimeExecutor {
     node: Arc<RwLock<NodeId>>,
     containers: NodeContainers,
     images: NodeImages,
+    build_steps: Arc<BuildSteps>,
     networks: NodeNetworks,
     volumes: NodeVolumes,
     health: HealthChecks,

@@ -2,6 +2,7 @@
 
 pub mod apparmor;
 pub mod build;
+pub mod build_steps;
 pub mod cdi;
 pub mod cgroup;
 pub mod clock_state;

@@ -61,7 +61,8 @@ async fn start(dir: &TempDir, killed_after: &str, stderr: Stderr) -> (Job, Child
     fs::write(&script, format!("last={killed_after}{SCRIPT}")).unwrap();
     fs::create_dir(cgroup(dir).0).unwrap();
     let (job, mut input) =
-        Job::start(Path::new("sh"), script.to_str().unwrap(), cgroup(dir), Stdio::null(), stderr).unwrap();
+        Job::start(Path::new("sh"), script.to_str().unwrap(), Box::new(cgroup(dir)), Stdio::null(), stderr)
+            .unwrap();
     drop(input.write_all(&line(&7).unwrap()).await); // fails if it has ended
     (job, input)
 }
@@ -113,7 +114,7 @@ async fn a_missing_program_leaves_no_control_group() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(cgroup(&dir).0).unwrap();
     let program = dir.path().join("missing");
-    assert!(Job::start(&program, "--work", cgroup(&dir), Stdio::null(), Stderr::Messages).is_err());
+    assert!(Job::start(&program, "--work", Box::new(cgroup(&dir)), Stdio::null(), Stderr::Messages).is_err());
     assert!(!cgroup(&dir).0.exists());
 }
 

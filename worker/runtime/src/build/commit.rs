@@ -1,7 +1,6 @@
 //! `commit`: makes an image of a container, with the files that it has changed as a new layer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,10 +10,10 @@ use swarm_worker_executor::image::Commit;
 
 use super::job::Job;
 use super::run::{is_stub, target};
+use super::runtime::Container;
 use super::state::State;
 use super::steps::Stages;
 use super::{BuildError, Builder, dockerfile, names};
-use crate::container::Containers;
 use crate::dockerfile::{Dockerfile, Instruction};
 use crate::image::Digest;
 
@@ -26,15 +25,15 @@ impl Builder {
     pub(crate) async fn commit(
         self: &Arc<Self>,
         commit: &Commit,
-        containers: &Containers,
+        container: &dyn Container,
     ) -> Result<Digest, BuildError> {
         let tags = names(&commit.names)?;
         let changes = changes(&commit.changes)?;
-        let container = commit.task.as_str();
-        let missing = || BuildError::Refused(format!("No such container: {container}"));
-        let config = containers.config(container).ok_or_else(missing)?;
-        containers.check_layer(container).map_err(|e| BuildError::Refused(e.to_string()))?;
-        let image = self.images.leases().remove(container).ok_or_else(missing)?;
+        let id = commit.task.as_str();
+        let missing = || BuildError::Refused(format!("No such container: {id}"));
+        let config = container.config().ok_or_else(missing)?;
+        let upper = container.changes().map_err(BuildError::Refused)?;
+        let image = self.images.leases().remove(id).ok_or_else(missing)?;
         let job = Job::here(self)?;
         let mut state = job.base(image.as_str()).await?;
         state.set_parent(&image);
@@ -42,10 +41,10 @@ impl Builder {
         if !commit.author.is_empty() {
             state.set_author(commit.author.clone());
         }
-        let (upper, view) = (containers.changes_dir(container), state.view());
+        let view = state.view();
         let targets = config.mounts.iter().map(target).chain(config.files.iter().map(|f| f.target.as_str()));
         let stubs: BTreeSet<PathBuf> = targets.filter_map(|t| view.resolve(Path::new(t)).ok()).collect();
-        let paused = commit.pauses.then(|| Paused::new(containers, container)).flatten();
+        let paused = commit.pauses.then(|| container.pause()).flatten();
         let layer = job.layer(move |layer| {
             // Each mount has created an empty file or directory as its mount point, which is left out.
             let leaves_out = |path: &Path| stubs.contains(path) && is_stub(&upper.join(path), &view, path);
@@ -123,30 +122,6 @@ fn apply(state: &mut State, spec: &ContainerSpec) {
     }
     let labels = spec.labels.iter().map(|(name, value)| (name.clone(), value.clone().into()));
     state.add_to_map("Labels", labels.collect::<Vec<_>>());
-}
-
-/// A frozen container, thawed when this is dropped.
-struct Paused<'a>(&'a Containers, &'a str);
-
-impl<'a> Paused<'a> {
-    /// Freezes a container. None if it does not run, is frozen already, or cannot be frozen on this machine.
-    fn new(containers: &'a Containers, id: &'a str) -> Option<Self> {
-        let runs = !containers.processes(id).is_empty() && !containers.is_frozen(id);
-        (runs && containers.freeze(id, true).is_ok()).then_some(Paused(containers, id))
-    }
-}
-
-impl Drop for Paused<'_> {
-    fn drop(&mut self) {
-        match self.0.freeze(self.1, false) {
-            // It has ended meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::error!(container = self.1, %error, "container stays paused after a commit: unpause it");
-            }
-            Ok(()) => {}
-        }
-    }
 }
 
 #[cfg(test)]

@@ -20,17 +20,17 @@ use serde_json::Value;
 use swarm_sys::error::chain;
 use swarm_types::id::NetworkId;
 use swarm_worker_executor::build::{Build, BuildClient, BuildEvent, BuildEventKind};
-use swarm_worker_executor::{ExecError, RegistryAuth as Login};
+use swarm_worker_executor::{ExecError, LogStream, RegistryAuth as Login};
 use swarm_worker_shim::config::ContainerConfig;
 use tokio::sync::mpsc;
 
 use super::disk::has_room;
 use super::kept_context::KeptContext;
 use super::program::Connection;
+use super::runtime::{Ended, StepId};
 use super::source::Dir;
 use super::step_list::listed_steps;
 use super::{BuildError, Builder, image_files, names};
-use crate::container::{LogOptions, LogStream, StartError};
 use crate::image::{
     Digest, Ingest, JSON_MAX, LayerMeta, PullProgress, Reference, RegistryAuth, StepUses, Temp, private_dir,
 };
@@ -84,15 +84,6 @@ pub(super) struct Base {
 pub(super) struct Done {
     /// None if the step changed no file.
     pub(super) layer: Option<Digest>,
-}
-
-/// Exit of the container of a step.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Ended {
-    pub(super) code: i32,
-    pub(super) oom_killed: bool,
-    /// Directory with all files that the container has changed.
-    pub(super) changes: PathBuf,
 }
 
 /// Progress of a build, except for the output of its steps.
@@ -281,14 +272,9 @@ impl Session {
                     None => json(socket),
                 }
             }
-            Request::Network => json(self.builder.network(&self.id, self.network).await?),
-            Request::Run(step, mut config) => {
-                config.security.apparmor_profile = crate::apparmor::of_step(self.has_default_profile).await?;
-                json(self.run(step, *config).await?)
-            }
-            Request::Remove(step) => {
-                json(self.builder.containers.remove(&self.container(step)).await.map_err(|e| chain(&e))?)
-            }
+            Request::Network => json(self.builder.runtime.connect(&self.id, self.network).await?),
+            Request::Run(step, config) => json(self.run(step, *config).await?),
+            Request::Remove(step) => json(self.builder.runtime.remove(self.step(step)).await?),
             Request::Secret(id) => {
                 let secret = match &self.client {
                     Some(client) => client.secret(&id).await?,
@@ -304,8 +290,8 @@ impl Session {
         self.imported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn container(&self, step: u32) -> String {
-        format!("{}-{step}", self.id)
+    fn step(&self, number: u32) -> StepId<'_> {
+        StepId { build: &self.id, number }
     }
 
     async fn base(&self, name: &str) -> Result<Base, String> {
@@ -335,29 +321,12 @@ impl Session {
         Ok(Base { layers, dirs: image.layers, config })
     }
 
+    /// Runs the container of a step, and sends its output as events.
     async fn run(&self, step: u32, config: ContainerConfig) -> Result<Ended, String> {
-        let (id, containers) = (self.container(step), &self.builder.containers);
-        let config = self.builder.in_user_namespace(&self.id, config);
-        containers.create(&id, config).await.map_err(|e| chain(&e))?;
-        match containers.start(&id).await {
-            Ok(_) => {}
-            Err(StartError::Failed { message, .. }) => return Err(message),
-            Err(e) => return Err(chain(&e)),
-        }
-        self.print(step, &id).await?;
-        let exit = containers.wait(&id).await.map_err(|e| chain(&e))?;
-        let changes = containers.changes_dir(&id);
-        exit.error.map_or(Ok(Ended { code: exit.code, oom_killed: exit.oom_killed, changes }), Err)
-    }
-
-    /// Sends the output of the container as events, until the container ends.
-    async fn print(&self, step: u32, id: &str) -> Result<(), String> {
-        let options = LogOptions { follow: true, ..LogOptions::default() };
-        let lines = self.builder.containers.logs(id, options).await.map_err(|e| chain(&e))?;
-        tokio::pin!(lines);
+        let runtime = &self.builder.runtime;
+        let mut lines = runtime.start(self.step(step), config, self.has_default_profile).await?;
         while let Some(line) = lines.next().await {
-            let Ok(line) = line else { continue };
-            let mut text = BytesMut::from(&line.content[..]);
+            let mut text = BytesMut::from(&line.data[..]);
             if !line.partial {
                 text.put_u8(b'\n');
             }
@@ -368,7 +337,7 @@ impl Session {
             };
             self.send(step, kind).await;
         }
-        Ok(())
+        runtime.wait(self.step(step)).await
     }
 
     /// Stores the complete image with all its names, or nothing.

@@ -21,7 +21,8 @@ use super::context::NamedContext;
 use super::host::{Base, Done, Host, Progress, Request, Session};
 use super::layer::LayerWriter;
 use super::limits::StepLimits;
-use super::network::StepNetwork;
+use super::run::HOSTNAME;
+use super::runtime::StepNetwork;
 use super::state::State;
 use super::steps::Stages;
 use super::{BuildError, Builder, blocking, check_platform, dockerfile, names, platform, source};
@@ -61,6 +62,8 @@ pub(super) struct BuildSpec {
     pub(super) context_url: String,
     pub(super) contexts: BTreeMap<String, String>,
     pub(super) hosts: BTreeMap<String, String>,
+    /// Content of `/etc/hosts` without `hosts`, for steps that do not have the network of the node.
+    pub(super) hosts_file: String,
     sends_files: bool,
     pub(super) lists_settings: bool,
     comment: String,
@@ -82,6 +85,7 @@ impl BuildSpec {
             files: session.files.0.clone(),
             layers: session.layers.0.clone(),
             began: builder.clock.now().as_millis() / 1000,
+            hosts_file: builder.runtime.hosts_file(HOSTNAME),
             dockerfile: text,
             file: build.file,
             tags: build.tags,

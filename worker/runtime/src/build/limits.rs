@@ -9,7 +9,7 @@ use swarm_worker_shim::config::container_limits;
 use swarm_worker_shim::config::{Limits, Rlimit};
 
 use super::disk::is_full;
-use super::host::Ended;
+use super::runtime::Ended;
 
 /// Limits of the container of each step.
 #[derive(Clone, Serialize, Deserialize)]

@@ -12,8 +12,7 @@ use futures::stream::FuturesUnordered;
 use serde_json::Value;
 use swarm_worker_executor::ArchiveStream;
 use swarm_worker_executor::build::{Build, BuildEventKind};
-use swarm_worker_process::job::{Job, Stderr};
-use swarm_worker_shim::config::Limits;
+use swarm_worker_process::job::{Job, Limits, Stderr};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::ChildStdin;
@@ -69,13 +68,11 @@ impl Process {
         let session = Session::new(builder, &build, id, events)?;
         let spec = BuildSpec::new(builder, &session, build)?;
         let memory_bytes = builder.process.memory_bytes;
-        let limits = Limits { memory_bytes, pids: TASKS_MAX, ..Limits::default() };
+        let limits = Limits { memory_bytes, pids: TASKS_MAX };
         let (socket, theirs) = std::os::unix::net::UnixStream::pair().map_err(fail)?;
         socket.set_nonblocking(true).map_err(fail)?;
         let socket = UnixStream::from_std(socket).map_err(fail)?;
-        let controllers = builder.containers.controllers();
-        let cgroup =
-            controllers.create_for_job(&builder.cgroup_parent, id, &limits).map_err(BuildError::Refused)?;
+        let cgroup = builder.runtime.cgroups().create(id, limits).map_err(BuildError::Refused)?;
         let stdout = Stdio::from(OwnedFd::from(theirs));
         let stderr = Stderr::File(session.files.0.join("errors"));
         let (job, input) =

@@ -12,20 +12,22 @@ use swarm_worker_shim::config::{
 };
 
 use super::copy::expand;
-use super::host::{Ended, Progress, Request};
+use super::host::{Progress, Request};
 use super::job::Job;
+use super::runtime::Ended;
 use super::state::State;
 use super::steps::Stages;
 use super::stubs::Stubs;
 use super::{BuildError, blocking};
 use crate::dockerfile::{Command, Mount, MountKind, Run, RunNetwork};
-use crate::hosts_file::own_hosts;
 use crate::image::Digest;
 use crate::image::view::View;
-use crate::resolv_conf::{resolv_conf_of_host, resolv_conf_of_node};
 
 /// Path in the container of a here-document that is run as a program.
 const SCRIPT: &str = "/dev/pipes/EOF";
+
+/// Host name of each step.
+pub(super) const HOSTNAME: &str = "build";
 
 /// Variable with the socket of the SSH agent.
 const SSH_AGENT: &str = "SSH_AUTH_SOCK";
@@ -80,7 +82,7 @@ impl Job {
             env,
             cwd: state.text("WorkingDir"),
             user: state.text("User"),
-            hostname: "build".into(),
+            hostname: HOSTNAME.into(),
             mounts: extras.mounts,
             files: extras.files,
             network,
@@ -165,13 +167,13 @@ impl Job {
         for name in ["hosts", "resolv.conf"] {
             let (from, to) = (Path::new("/etc").join(name), dir.join(name));
             let mut text = fs::read(&from).unwrap_or_default();
-            if name == "resolv.conf" && matches!(network, Network::Namespace(_)) {
-                let has_names = self.network.get().is_some_and(|network| network.has_names);
-                let of = if has_names { resolv_conf_of_node } else { resolv_conf_of_host };
-                text = of().into_bytes();
+            if name == "resolv.conf"
+                && let (Network::Namespace(_), Some(own)) = (network, self.network.get())
+            {
+                text = own.resolv_conf.clone().into_bytes();
             }
             if name == "hosts" && !matches!(network, Network::Host) {
-                text = own_hosts("build").into_bytes();
+                text = self.spec.hosts_file.clone().into_bytes();
             }
             if name == "hosts" {
                 let more = self.spec.hosts.iter().map(|(host, address)| {

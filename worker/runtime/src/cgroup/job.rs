@@ -2,31 +2,39 @@
 
 use std::path::PathBuf;
 
-use swarm_worker_process::job::Cgroup;
+use swarm_worker_process::job::{self, Cgroup, Cgroups};
 use swarm_worker_shim::cgroup::CgroupPlan;
 use swarm_worker_shim::config::Limits;
 
 use super::Controllers;
 
-/// The control group of a job, in the hierarchies that have one of its limits.
-pub(crate) struct JobCgroup {
-    plan: CgroupPlan,
-    memory_bytes: u64,
+/// The control groups of jobs below one parent.
+#[derive(Debug, Clone)]
+pub struct JobCgroups {
+    /// Controllers of this machine.
+    pub controllers: Controllers,
+    /// Parent of the groups. Its children have all controllers.
+    pub parent: String,
 }
 
-impl Controllers {
-    /// Creates the control group `id` below `parent`. The error names the failed step and its cause.
-    pub(crate) fn create_for_job(
+impl Cgroups for JobCgroups {
+    fn create(
         &self,
-        parent: &str,
         id: &str,
-        limits: &Limits,
-    ) -> Result<JobCgroup, String> {
-        let (mut plan, _) = self.plan(parent, id, limits);
+        job::Limits { memory_bytes, pids }: job::Limits,
+    ) -> Result<Box<dyn Cgroup>, String> {
+        let limits = Limits { memory_bytes, pids, ..Limits::default() };
+        let (mut plan, _) = self.controllers.plan(&self.parent, id, &limits);
         plan.groups.retain(|group| !group.writes.is_empty());
         plan.make()?;
-        Ok(JobCgroup { plan, memory_bytes: limits.memory_bytes })
+        Ok(Box::new(JobCgroup { plan, memory_bytes }))
     }
+}
+
+/// The control group of a job, in the hierarchies that have one of its limits.
+struct JobCgroup {
+    plan: CgroupPlan,
+    memory_bytes: u64,
 }
 
 impl Cgroup for JobCgroup {

@@ -1,6 +1,7 @@
 //! [`NodeImages`]: the images of this node, for its tasks and for users ([`ImageService`]).
 
 mod collection;
+mod commit;
 mod disk;
 mod fetch;
 mod registry;
@@ -22,7 +23,7 @@ use swarm_worker_executor::image::{
 };
 use swarm_worker_executor::layer::LayerStore;
 use swarm_worker_executor::{
-    ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth, TaskNetworks,
+    ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth,
 };
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
@@ -80,11 +81,6 @@ impl NodeImages {
             clock,
             suspects: suspect::Suspects::default(),
         }
-    }
-
-    /// Sets the provider of networks for the steps of builds.
-    pub(super) fn set_networks(&self, networks: Arc<dyn TaskNetworks>) {
-        self.builder.set_networks(networks);
     }
 
     pub(super) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
@@ -273,7 +269,9 @@ impl ImageService for NodeImages {
 
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<String, ExecError>> {
         Box::pin(async move {
-            let made = self.builder.commit(&commit, self.containers.with(commit.task.as_str())).await;
+            let id = commit.task.as_str();
+            let container = commit::Committed { containers: self.containers.with(id), id };
+            let made = self.builder.commit(&commit, &container).await;
             made.map(|image| image.to_string()).map_err(fatal)
         })
     }

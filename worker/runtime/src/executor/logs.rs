@@ -31,7 +31,7 @@ pub(super) fn stream(
             return Ok(stream::empty().boxed());
         }
         match containers.logs(task.as_str(), wanted).await {
-            Ok(lines) => Ok(lines.map_ok(line).map_err(temporary).boxed()),
+            Ok(lines) => Ok(lines.map_ok(LogLine::from).map_err(temporary).boxed()),
             // The container was removed already, or is not created yet: there is no output.
             Err(LogError::NotFound(_)) => Ok(stream::empty().boxed()),
             Err(e) => Err(temporary(e)),
@@ -40,14 +40,16 @@ pub(super) fn stream(
     stream::once(opened).try_flatten().boxed()
 }
 
-fn line(line: container::LogLine) -> LogLine {
-    LogLine {
-        at_ns: line.time_ns,
-        stream: match line.stream {
-            container::LogStream::Stdout => LogStream::Stdout,
-            container::LogStream::Stderr => LogStream::Stderr,
-        },
-        data: line.content,
-        partial: line.partial,
+impl From<container::LogLine> for LogLine {
+    fn from(line: container::LogLine) -> LogLine {
+        LogLine {
+            at_ns: line.time_ns,
+            stream: match line.stream {
+                container::LogStream::Stdout => LogStream::Stdout,
+                container::LogStream::Stderr => LogStream::Stderr,
+            },
+            data: line.content,
+            partial: line.partial,
+        }
     }
 }

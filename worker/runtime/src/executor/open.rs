@@ -27,6 +27,7 @@ use super::images::NodeImages;
 use super::networks::NodeNetworks;
 use super::volumes::NodeVolumes;
 use crate::build::{Builder, ProcessSettings};
+use crate::build_steps::BuildSteps;
 use crate::container::OpenError;
 use crate::image::{ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings};
 use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};
@@ -109,7 +110,9 @@ impl RuntimeExecutor {
         };
         let images = ImageStore::open_with(images, ImageSettings { registry, ..Default::default() })?;
         let (dir, place) = (settings.dir.join("build"), containers::place(&settings));
-        let builder = Builder::open(images.clone(), dir, place, ProcessSettings::default(), clock.clone())?;
+        let build_steps = Arc::new(BuildSteps::open(&dir, place, clock.clone())?);
+        let builder =
+            Builder::new(images.clone(), dir, build_steps.clone(), ProcessSettings::default(), clock.clone());
         let containers = NodeContainers::open(&settings, &clock)?;
         let dir = settings.dir.join(VOLUMES_DIR);
         let volumes = Volumes::open(dir.clone(), settings.shim.clone(), clock.clone());
@@ -123,8 +126,7 @@ impl RuntimeExecutor {
             program: ProcessSettings::default().program,
             hostname: settings.hostname.clone(),
             dir,
-            containers: containers.tasks.clone(),
-            cgroup_parent: builder.cgroup_parent().to_owned(),
+            cgroups: Arc::new(build_steps.job_cgroups()),
             next: Arc::default(),
         };
         let contents =
@@ -153,6 +155,7 @@ impl RuntimeExecutor {
             leases: super::NodeLeases::new(containers.tasks.clone()),
             containers,
             images,
+            build_steps,
             networks: NodeNetworks::new(Arc::new(NoNetworks::default())),
             volumes,
             data,
@@ -167,7 +170,7 @@ impl RuntimeExecutor {
     /// Sets the provider of the containers' networks. Must be called first.
     #[must_use]
     pub fn with_networks(self, networks: Arc<dyn TaskNetworks>) -> Self {
-        self.images.set_networks(Arc::clone(&networks));
+        self.build_steps.set_networks(Arc::clone(&networks));
         Self { networks: NodeNetworks::new(networks), ..self }
     }
 

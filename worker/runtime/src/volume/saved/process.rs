@@ -13,16 +13,14 @@ use swarm_sys::walk::size;
 use swarm_types::id::NodeId;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::saved_volume::Repository;
-use swarm_worker_process::job::{self, Job, Stderr};
+use swarm_worker_process::job::{self, Cgroups, Job, Limits, Stderr};
 use swarm_worker_repository::{Access, RepositoryError};
-use swarm_worker_shim::config::Limits;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 
 use super::message::{Message, Request, Work};
 use super::program::ARGUMENT;
 use super::watchdog;
-use crate::container::Containers;
 
 /// Size in bytes from which the cache of the index is deleted and made anew.
 const CACHE_MAX: u64 = 1 << 30;
@@ -46,10 +44,9 @@ pub(crate) struct Saving {
     pub(crate) hostname: String,
     /// Folder for the cache, dumps and records.
     pub(crate) dir: PathBuf,
-    /// Containers of tasks, for the controllers of this machine.
-    pub(crate) containers: Containers,
-    /// Parent of their control groups: that of builds, whose remains are removed when the daemon starts.
-    pub(crate) cgroup_parent: String,
+    /// Source of their control groups.
+    pub(crate) cgroups: Arc<dyn Cgroups>,
+    /// Next result of [`Saving::number`].
     pub(crate) next: Arc<AtomicU64>,
 }
 
@@ -79,13 +76,9 @@ impl Saving {
         let bound = move || if size(&bounded) > CACHE_MAX { tree::remove(&bounded) } else { Ok(()) };
         tokio::task::spawn_blocking(bound).await.map_err(io::Error::other).flatten().map_err(failed)?;
         let memory_bytes = (swarm_sys::machine::memory().0 / 4).max(MEMORY_MIN);
-        let limits = Limits { memory_bytes, pids: TASKS_MAX, ..Limits::default() };
+        let limits = Limits { memory_bytes, pids: TASKS_MAX };
         let id = format!("backup-{}", self.number());
-        let cgroup = self
-            .containers
-            .controllers()
-            .create_for_job(&self.cgroup_parent, &id, &limits)
-            .map_err(ExecError::Temporary)?;
+        let cgroup = self.cgroups.create(&id, limits).map_err(ExecError::Temporary)?;
         let (job, mut input) =
             Job::start(&self.program, ARGUMENT, cgroup, output, Stderr::Messages).map_err(failed)?;
         let access = Access { url: repository.url, password: repository.password, login: repository.login };

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use swarm_worker_executor::ArchiveStream;
 use swarm_worker_executor::build::{Build, BuildEventKind};
 use swarm_worker_runtime::build::{Builder, ProcessSettings};
+use swarm_worker_runtime::build_steps::BuildSteps;
 use swarm_worker_runtime::cgroup::Controllers;
 use swarm_worker_runtime::container::Settings;
 use swarm_worker_runtime::image::ImageStore;
@@ -34,9 +35,10 @@ impl Node {
         let cgroup = format!("/swarmd-test-{}-{name}", std::process::id());
         let place = Settings { root: dir.path().join("none"), cgroup_parent: cgroup.clone(), shim: shim() };
         let process = ProcessSettings { program: daemon(), memory_bytes };
-        let builder =
-            Builder::open(images.clone(), dir.path().join("build"), place, process, Arc::new(SystemClock));
-        Node { dir, images, builder: Arc::new(builder.unwrap()), cgroup }
+        let (build_dir, clock) = (dir.path().join("build"), Arc::new(SystemClock));
+        let steps = Arc::new(BuildSteps::open(&build_dir, place, clock.clone()).unwrap());
+        let builder = Builder::new(images.clone(), build_dir, steps, process, clock);
+        Node { dir, images, builder: Arc::new(builder), cgroup }
     }
 
     /// Builds an image, and returns its ID and all output, or the error.

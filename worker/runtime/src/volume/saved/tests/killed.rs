@@ -15,6 +15,7 @@ use swarm_worker_executor::saved_volume::{Repository, SaveMethod};
 use tokio::time::timeout;
 
 use super::{Node, Now, PASSWORD, noise, save};
+use crate::cgroup::JobCgroups;
 use crate::container::{Containers, Settings};
 use crate::volume::saved::{Message, Saving, Work};
 use crate::volume::sys::set_priority;
@@ -44,6 +45,8 @@ fn is_in_background(pid: i32) -> bool {
 /// Starts processes for the repository of a node, in control groups of this test.
 struct Daemon {
     saving: Saving,
+    containers: Containers,
+    cgroups: JobCgroups,
     repository: Repository,
 }
 
@@ -52,23 +55,29 @@ impl Daemon {
         let cgroup_parent = format!("/swarmd-test-{}-backups", std::process::id());
         let root = node.dir.path().join("containers");
         let settings = Settings { root, cgroup_parent: cgroup_parent.clone(), shim: "/none".into() };
+        let containers = Containers::open(settings, Arc::new(Now)).unwrap();
+        let cgroups = JobCgroups { controllers: containers.controllers().clone(), parent: cgroup_parent };
         let saving = Saving {
             node: Arc::new(RwLock::new(NodeId::new("n1"))),
             program: daemon(),
             hostname: "node1".into(),
             dir: node.dir.path().to_owned(),
-            containers: Containers::open(settings, Arc::new(Now)).unwrap(),
-            cgroup_parent,
+            cgroups: Arc::new(cgroups.clone()),
             next: Arc::default(),
         };
         let url = node.repository().display().to_string();
-        Daemon { saving, repository: Repository { url, password: PASSWORD.into(), ..Repository::default() } }
+        Daemon {
+            saving,
+            containers,
+            cgroups,
+            repository: Repository { url, password: PASSWORD.into(), ..Repository::default() },
+        }
     }
 
     /// Waits until a process has entered its control group, and returns it.
     async fn pid(&self, group: &str) -> i32 {
         loop {
-            let pids = self.saving.containers.controllers().processes(&self.saving.cgroup_parent, group);
+            let pids = self.cgroups.controllers.processes(&self.cgroups.parent, group);
             if let Some(pid) = pids.into_iter().find(|pid| is_in_background(*pid)) {
                 let _slower = set_priority(pid.into(), 0, 0); // it would wait for all other tests
                 return pid;
@@ -96,14 +105,14 @@ impl Daemon {
         let expected = "the backup process ended early, signal: 9";
         assert!(matches!(&error, ExecError::Temporary(why) if why.starts_with(expected)), "{error:?}");
         drop(process);
-        assert!(!self.saving.containers.controllers().ids(&self.saving.cgroup_parent).contains(&group));
+        assert!(!self.cgroups.controllers.ids(&self.cgroups.parent).contains(&group));
     }
 }
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        let containers = &self.saving.containers;
-        for parent in [containers.cgroup_parent(), self.saving.cgroup_parent.as_str()] {
+        let containers = &self.containers;
+        for parent in [containers.cgroup_parent(), self.cgroups.parent.as_str()] {
             containers.controllers().remove_parent(parent);
         }
     }

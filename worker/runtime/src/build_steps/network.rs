@@ -1,10 +1,8 @@
 //! Network of the steps of a build: the node's default bridge, as for `docker run`, in one namespace for the whole build.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use swarm_sys::error::chain;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
@@ -13,19 +11,10 @@ use swarm_types::task::{STANDALONE, Task, TaskSpec};
 use swarm_worker_executor::TaskNetworks;
 use swarm_worker_shim::user_namespace::create;
 
-use super::Builder;
+use super::BuildSteps;
+use crate::build::StepNetwork;
+use crate::resolv_conf::{resolv_conf_of_host, resolv_conf_of_node};
 use crate::user_namespace::network_in;
-
-/// Network of the steps of a build.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StepNetwork {
-    /// None on a node without networks: steps have that of the node.
-    pub(super) namespace: Option<PathBuf>,
-    /// Address at which steps reach the node.
-    pub(super) node: IpAddr,
-    /// True if the node resolves the names of other containers on the network.
-    pub(super) has_names: bool,
-}
 
 /// Returns a standalone container that stands for all steps of a build.
 fn container(build: &str, network: Option<NetworkId>) -> Result<Task, String> {
@@ -36,7 +25,7 @@ fn container(build: &str, network: Option<NetworkId>) -> Result<Task, String> {
     Ok(Task { id, service: STANDALONE.into(), spec: Arc::new(spec), ..Task::default() })
 }
 
-impl Builder {
+impl BuildSteps {
     /// Sets the provider of networks. Without one, steps have the network of the node.
     pub(crate) fn set_networks(&self, networks: Arc<dyn TaskNetworks>) {
         drop(self.networks.set(networks)); // set once, after the start
@@ -50,7 +39,7 @@ impl Builder {
     ) -> Result<StepNetwork, String> {
         let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let Some(networks) = self.networks.get() else {
-            return Ok(StepNetwork { namespace: None, node: local, has_names: false });
+            return Ok(StepNetwork { namespace: None, node: local, resolv_conf: String::new() });
         };
         let container = container(build, network)?;
         let new = self.ranges.get(build).map(|range| network_in(move || create(&range.into())));
@@ -62,7 +51,8 @@ impl Builder {
         let about = &status.borrow().description;
         let addr = links.gateway.or(about.data_addr).or_else(|| about.host_addrs.first().copied());
         let node = addr.unwrap_or(local);
-        Ok(StepNetwork { namespace: links.namespace, node, has_names: links.has_names })
+        let resolv_conf = if links.has_names { resolv_conf_of_node() } else { resolv_conf_of_host() };
+        Ok(StepNetwork { namespace: links.namespace, node, resolv_conf })
     }
 
     /// Removes the network of a build, whose containers have been removed.
