@@ -12,9 +12,9 @@ use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Clock;
 use swarm_worker_executor::{NetworkStatus, NoNetworks, TaskNetworks};
+use swarm_worker_image::OpenError;
 use swarm_worker_network_node::{DataPlane, Settings as NetworkSettings};
 use swarm_worker_runtime::executor::{ExecutorError, Rules, RuntimeExecutor, Settings, machine_resources};
-use swarm_worker_runtime::image::OpenError;
 
 use crate::args::Args;
 use crate::entropy;

@@ -27,7 +27,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
 use swarm_worker_agent::journal::Journal;
 use swarm_worker_executor::Executor;
-use swarm_worker_runtime::image::ImageStore;
+use swarm_worker_image::ImageStore;
 use tempfile::TempDir;
 
 const RELEASES: &str = "releases";

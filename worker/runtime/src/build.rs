@@ -2,7 +2,7 @@
 //!
 //! [`Builder`] is the builder of the node. A build runs in a [`process`] of its own, whose [`program`] runs a [`job`]
 //! and requests images and containers from the daemon, its [`host`]. [`steps`] implements the instructions, [`state`]
-//! is the unfinished image, [`View`](crate::image::view::View) reads its files without a mount, and [`layer`] writes archives of changes. The
+//! is the unfinished image, [`View`](swarm_worker_image::view::View) reads its files without a mount, and [`layer`] writes archives of changes. The
 //! result of each step is cached under a digest of all that it depends on (`build-cache.json` of the image store).
 //!
 //! ```text
@@ -62,10 +62,10 @@ pub use program::{ARGUMENT, main};
 pub use runtime::{Container, Ended, Runtime, StepId, StepNetwork};
 
 use swarm_sys::walk::size;
+use swarm_worker_image::unpack::UnpackError;
+use swarm_worker_image::{ImageStore, Reference, StoreError};
 
 use crate::dockerfile::{Dockerfile, DockerfileError};
-use crate::image::unpack::UnpackError;
-use crate::image::{ImageStore, Reference, StoreError};
 use process::Process;
 
 /// `RAMFS_MAGIC` of linux/magic.h.
@@ -283,7 +283,7 @@ impl Builder {
 
 /// Operating system and architecture for which this node builds.
 fn platform() -> (&'static str, &'static str) {
-    ("linux", crate::image::architecture())
+    ("linux", swarm_worker_image::architecture())
 }
 
 fn check_platform(wanted: &str) -> Result<(), BuildError> {

@@ -9,7 +9,6 @@ pub mod clock_state;
 pub mod container;
 pub mod dockerfile;
 pub mod executor;
-pub mod image;
 mod log_driver;
 pub mod selinux;
 pub mod volume;

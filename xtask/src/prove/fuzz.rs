@@ -18,12 +18,12 @@ pub(super) const PROOFS: &[Proof] = &[
     Proof {
         name: "fuzz/layer",
         about: "names and links in a layer",
-        run: |_, name| run(name, "worker/runtime/src/image/tar_reader"),
+        run: |_, name| run(name, "worker/image/src/tar_reader"),
     },
     Proof {
         name: "fuzz/archive",
         about: "tar archives: layers, images and build contexts",
-        run: |_, name| run(name, "worker/runtime/src/image/tar_reader"),
+        run: |_, name| run(name, "worker/image/src/tar_reader"),
     },
     Proof {
         name: "fuzz/dns",

@@ -1,5 +1,5 @@
 #![no_main]
 
-use swarm_worker_runtime::image::fuzz::archive::{check, seeds};
+use swarm_worker_image::fuzz::archive::{check, seeds};
 
 libfuzzer_sys::fuzz_target!(init: swarm_fuzz::write_seeds(&seeds()), |input: &[u8]| swarm_fuzz::in_scratch(|dir| check(input, dir)));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use swarm_sys::error::chain;
 use swarm_types::container::ContainerSpec;
 use swarm_worker_executor::image::Commit;
+use swarm_worker_image::Digest;
 
 use super::job::Job;
 use super::run::{is_stub, target};
@@ -15,7 +16,6 @@ use super::state::State;
 use super::steps::Stages;
 use super::{BuildError, Builder, dockerfile, names};
 use crate::dockerfile::{Dockerfile, Instruction};
-use crate::image::Digest;
 
 impl Builder {
     /// Makes an image of a container's files, whether it runs or not. Its mounts are not part of the image.

@@ -6,6 +6,8 @@ use std::path::{Component, Path, PathBuf};
 
 use swarm_types::image::path_pattern::PathPatterns;
 use swarm_types::text::file::{decode, decode_ignore};
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::View;
 
 use super::copy::expand;
 use super::host::Progress;
@@ -15,8 +17,6 @@ use super::state::State;
 use super::steps::copy_job;
 use super::{BuildError, blocking, dockerfile, platform};
 use crate::dockerfile::{Dockerfile, Report};
-use crate::image::Digest;
-use crate::image::view::View;
 
 const IGNORE_FILE: &str = ".dockerignore";
 

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
 use swarm_types::image::path_pattern::{PathPatterns, is_pattern, matches_name};
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::{Found, View};
 
 use super::layer::{Dress, LayerWriter};
 use super::owner::ancestors;
-use crate::image::Digest;
-use crate::image::view::{Found, View};
 
 /// Sources, target and options of one `COPY`, `ADD` or `WORKDIR`.
 #[derive(Debug, Clone)]

@@ -21,6 +21,9 @@ use swarm_sys::error::chain;
 use swarm_types::id::NetworkId;
 use swarm_worker_executor::build::{Build, BuildClient, BuildEvent, BuildEventKind};
 use swarm_worker_executor::{ExecError, LogStream, RegistryAuth as Login};
+use swarm_worker_image::{
+    Digest, Ingest, JSON_MAX, LayerMeta, PullProgress, Reference, RegistryAuth, StepUses, Temp, private_dir,
+};
 use swarm_worker_shim::config::ContainerConfig;
 use tokio::sync::mpsc;
 
@@ -31,9 +34,6 @@ use super::runtime::{Ended, StepId};
 use super::source::Dir;
 use super::step_list::listed_steps;
 use super::{BuildError, Builder, image_files, names};
-use crate::image::{
-    Digest, Ingest, JSON_MAX, LayerMeta, PullProgress, Reference, RegistryAuth, StepUses, Temp, private_dir,
-};
 
 /// Channel for the events of a build.
 pub(super) type Events = mpsc::Sender<Result<BuildEvent, ExecError>>;

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use swarm_types::image::path_pattern::PathPatterns;
 use swarm_worker_executor::build::{BuildEvent, BuildEventKind};
+use swarm_worker_image::view::View;
 
 use super::copy::{CopyJob, expand};
 use super::host::Events;
 use super::job::Job;
 use super::layer::{Dress, LayerWriter};
 use super::{BuildError, blocking};
-use crate::image::view::View;
 
 /// Name of the archive in the build's folder.
 const ARCHIVE: &str = "image-files.tar.gz";

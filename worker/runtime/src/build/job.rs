@@ -12,6 +12,7 @@ use serde_json::Value;
 use swarm_sys::error::chain;
 use swarm_types::text::file::decode;
 use swarm_worker_executor::build::{Build, HostNetwork};
+use swarm_worker_image::{Digest, LayerError, Reference, layer_files, prepare_layer};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::OnceCell;
@@ -27,7 +28,6 @@ use super::state::State;
 use super::steps::Stages;
 use super::{BuildError, Builder, blocking, check_platform, dockerfile, names, platform, source};
 use crate::dockerfile::{Dockerfile, Instruction, RunNetwork};
-use crate::image::{Digest, LayerError, Reference, layer_files, prepare_layer};
 
 /// Parameters of a build, and the directories that it uses.
 #[derive(Clone, Serialize, Deserialize)]

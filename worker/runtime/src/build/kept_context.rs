@@ -12,9 +12,9 @@ use std::time::{Duration, SystemTime};
 use swarm_sys::walk::Walk;
 use swarm_types::time::Timestamp;
 use swarm_worker_executor::build::{BuildContextFile, BuildEvent, BuildEventKind, PREVIOUS_FOLDER};
+use swarm_worker_image::Digest;
 
 use super::host::Events;
-use crate::image::Digest;
 
 /// Directory of the kept contexts, below that of all builds.
 pub(super) const FOLDER: &str = "contexts";

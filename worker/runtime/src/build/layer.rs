@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
 use swarm_sys::walk::{Entry, Walk, is_gone, open_plain};
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::{is_opaque, is_whiteout};
 use tar::{Builder, EntryType, Header};
 
 use super::gzip::Gzip;
 use super::mode::Mode;
-use crate::image::Digest;
-use crate::image::view::{is_opaque, is_whiteout};
 
 /// A finished layer.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::image::view::View;
+use swarm_worker_image::view::View;
 
 /// Returns the UID and GID for `user[:group]`, names or numbers. Without a group, the GID is the number of the user
 /// (the Dockerfile reference).

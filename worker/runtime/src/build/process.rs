@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use serde_json::Value;
 use swarm_worker_executor::ArchiveStream;
 use swarm_worker_executor::build::{Build, BuildEventKind};
+use swarm_worker_image::Digest;
 use swarm_worker_process::job::{Job, Limits, Stderr};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -21,7 +22,6 @@ use super::host::{Events, Request, Session};
 use super::job::BuildSpec;
 use super::program::{ARGUMENT, Answer, Message, send};
 use super::{BuildError, Builder};
-use crate::image::Digest;
 
 /// Limit of threads and processes of a build: one for each file that it accesses in parallel, and programs that unpack.
 const TASKS_MAX: u64 = 1000;

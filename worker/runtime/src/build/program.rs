@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarm_sys::error::chain;
+use swarm_worker_image::Digest;
 use swarm_worker_process::job::{enter, line};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
@@ -24,7 +25,6 @@ use tokio::sync::oneshot;
 
 use super::host::{Host, Progress, Request};
 use super::{BuildError, job};
-use crate::image::Digest;
 
 /// First argument with which the daemon's program builds one image. The control groups to enter follow.
 pub const ARGUMENT: &str = "--build";

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use swarm_types::image::path_pattern::clean;
+use swarm_worker_image::view::View;
 
 use super::copy::Source;
 use super::job::Job;
@@ -12,7 +13,6 @@ use super::repository::Repository;
 use super::source::{archive, download};
 use super::{BuildError, blocking};
 use crate::dockerfile::Copy;
-use crate::image::view::View;
 
 /// Build argument with which the main context keeps the folder `.git` of its repository, as in BuildKit.
 const KEEPS_HISTORY: &str = "BUILDKIT_CONTEXT_KEEP_GIT_DIR";

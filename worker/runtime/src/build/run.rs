@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use swarm_types::container::HOST_GATEWAY;
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::View;
 use swarm_worker_shim::config::{
     ContainerConfig, FileMount, Isolation, Mount as ShimMount, Network, Propagation,
 };
@@ -20,8 +22,6 @@ use super::steps::Stages;
 use super::stubs::Stubs;
 use super::{BuildError, blocking};
 use crate::dockerfile::{Command, Mount, MountKind, Run, RunNetwork};
-use crate::image::Digest;
-use crate::image::view::View;
 
 /// Path in the container of a here-document that is run as a program.
 const SCRIPT: &str = "/dev/pipes/EOF";

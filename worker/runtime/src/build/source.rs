@@ -9,14 +9,14 @@ use std::time::{Duration, SystemTime};
 use futures::StreamExt;
 use swarm_sys::tree;
 use swarm_worker_executor::build::PREVIOUS_FOLDER;
+use swarm_worker_image::Digest;
+use swarm_worker_image::unpack::{Limits, unpack_files};
+use swarm_worker_image::view::View;
 use time::format_description::well_known::Rfc2822;
 
 use super::BuildError;
 use super::copy::{Source, expand};
 use crate::dockerfile::HereDoc;
-use crate::image::Digest;
-use crate::image::unpack::{Limits, unpack_files};
-use crate::image::view::View;
 
 /// Time without data after which a download fails.
 const STALL: Duration = Duration::from_secs(60);
@@ -77,7 +77,7 @@ pub(super) async fn download(url: &str, checksum: &str, dir: &Path) -> Result<Pa
         .connect_timeout(STALL)
         .read_timeout(STALL)
         .build()
-        .map_err(|e| crate::image::missing_roots(&e).map_or_else(|| fail(&e), |why| fail(&why)))?;
+        .map_err(|e| swarm_worker_image::missing_roots(&e).map_or_else(|| fail(&e), |why| fail(&why)))?;
     let answer = client.get(parsed).send().await.and_then(reqwest::Response::error_for_status);
     let answer = answer.map_err(|e| fail(&e))?;
     let modified = modified(&answer);
@@ -122,7 +122,7 @@ pub(super) fn archive(file: &Path, dir: &Path) -> Result<Option<View>, String> {
         let _ended = child.wait();
         return done.map(|()| Some(View::of_dir(dir.to_path_buf()))).map_err(|e| fail(&e));
     }
-    if !crate::image::is_archive(file).map_err(|e| fail(&e))? {
+    if !swarm_worker_image::is_archive(file).map_err(|e| fail(&e))? {
         return Ok(None);
     }
     let mut reader = File::open(file).map_err(|e| fail(&e))?;

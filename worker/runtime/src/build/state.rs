@@ -7,11 +7,11 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use swarm_types::container::health::HealthSpec;
 use swarm_worker_core::image_config::DEFAULT_PATH;
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::View;
 
 use super::host::{Base, Done};
 use super::step_list::{STEPS, list_steps};
-use crate::image::Digest;
-use crate::image::view::View;
 
 /// Docker's default shell for steps and commands.
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];
@@ -288,7 +288,8 @@ mod tests {
         state.add_to_set("ExposedPorts", ["80/tcp".to_owned()]);
         state.add("RUN x", "2024-01-01T00:00:00Z", Some((Digest::of(b"x"), "/x".into())));
         state.add("CMD x", "2024-01-01T00:00:00Z", None);
-        let config = crate::image::ImageConfig::parse(state.json("2024-01-01T00:00:00Z").as_bytes()).unwrap();
+        let config =
+            swarm_worker_image::ImageConfig::parse(state.json("2024-01-01T00:00:00Z").as_bytes()).unwrap();
         assert_eq!((config.diff_ids.len(), config.exposed_ports), (1, vec!["80/tcp".to_owned()]));
     }
 }

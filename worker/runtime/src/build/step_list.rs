@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use swarm_sys::error::chain;
+use swarm_worker_image::Digest;
 
 use super::host::{Done, Progress, Request};
 use super::job::Job;
-use crate::image::Digest;
 
 /// Key of the configuration.
 pub(super) const STEPS: &str = "swarmd.steps";

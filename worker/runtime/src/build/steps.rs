@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use swarm_types::image::path_pattern::PathPatterns;
+use swarm_worker_image::Digest;
+use swarm_worker_image::view::View;
 
 use super::context::NamedContext;
 use super::copy::{CopyJob, Source, expand as find_files};
@@ -17,8 +19,6 @@ use super::{BuildError, blocking, check_platform, owner, platform};
 use crate::dockerfile::{
     Copy, Dockerfile, Instruction, Mount, MountKind, Run, RunNetwork, Start, Step, expand, expand_document,
 };
-use crate::image::Digest;
-use crate::image::view::View;
 
 /// The stage that is built, and the finished stages whose files it can use.
 pub(super) struct Stages<'a> {

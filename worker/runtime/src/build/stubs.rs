@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use swarm_worker_image::view::View;
+
 use super::owner::ancestors;
-use crate::image::view::View;
 
 /// Mount points of a step, with the directories above them.
 pub(super) struct Stubs {

@@ -6,6 +6,7 @@ use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_core::health::HealthCheck;
 use swarm_worker_core::image_config::{ImageConfig, Process};
 use swarm_worker_executor::TaskLinks;
+use swarm_worker_image::Image;
 use swarm_worker_shim::capability::Set;
 use swarm_worker_shim::config::container_limits;
 use swarm_worker_shim::config::{
@@ -14,7 +15,6 @@ use swarm_worker_shim::config::{
 
 use super::health;
 use super::volumes::VolumeMounts;
-use crate::image::Image;
 
 pub(super) fn image_config(image: &Image) -> ImageConfig {
     let config = &image.config;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::stream::{self, BoxStream, StreamExt};
 use swarm_types::id::TaskId;
 use swarm_worker_executor::{ExecError, ExecInput, ExecOutput, ExecSession, ExecStart, LogStream};
+use swarm_worker_image::{Image, ImageStore};
 use swarm_worker_shim::enter::{ExecConfig, Frame};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin};
@@ -14,7 +15,6 @@ use tokio_util::io::ReaderStream;
 
 use super::{RuntimeExecutor, fatal, temporary};
 use crate::container::Containers;
-use crate::image::{Image, ImageStore};
 
 /// Limit of input messages that wait for the program.
 const WINDOW: usize = 16;

@@ -25,6 +25,7 @@ use swarm_worker_executor::layer::LayerStore;
 use swarm_worker_executor::{
     ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth,
 };
+use swarm_worker_image::{self as image, ErrorClass, Image, ImageStore, PushError, Reference, RemoveError};
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
@@ -32,7 +33,6 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use super::containers::NodeContainers;
 use super::{blocking, fatal, temporary};
 use crate::build::Builder;
-use crate::image::{self, ErrorClass, Image, ImageStore, PushError, Reference, RemoveError};
 pub(super) use collection::Collector;
 use collection::since_1970;
 use fetch::Fetcher;

@@ -14,6 +14,9 @@ use swarm_types::task::resources::Resources;
 use swarm_types::time::Clock;
 use swarm_worker_core::image_collection::Rules;
 use swarm_worker_executor::{NoNetworks, TaskNetworks};
+use swarm_worker_image::{
+    ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings,
+};
 
 use super::RuntimeExecutor;
 use super::attach::Starts;
@@ -29,7 +32,6 @@ use super::volumes::NodeVolumes;
 use crate::build::{Builder, ProcessSettings};
 use crate::build_steps::BuildSteps;
 use crate::container::OpenError;
-use crate::image::{ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings};
 use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};
 use crate::volume::Volumes;
 use crate::volume::path_check::PathChecks;

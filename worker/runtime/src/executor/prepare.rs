@@ -5,6 +5,7 @@ use swarm_types::task::Task;
 use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::image_config::{Process, merge};
 use swarm_worker_executor::{ExecError, Missing};
+use swarm_worker_image::Image;
 use swarm_worker_shim::config::LogTarget;
 
 use super::config::{config, image_config};
@@ -12,7 +13,6 @@ use super::log_target::{self, Origin};
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::{Containers, State};
-use crate::image::Image;
 use crate::user_namespace::allow_tun;
 use crate::volume::path_check::PathState;
 

@@ -12,13 +12,13 @@ use swarm_types::task::{Task, TaskSpec};
 use swarm_worker_core::container::ContainerPlan;
 use swarm_worker_core::image_config;
 use swarm_worker_executor::ExecError;
+use swarm_worker_image::Image;
 use swarm_worker_shim::config::{ContainerConfig, IdMap, UserNamespace};
 use swarm_worker_shim::record::Process;
 use swarm_worker_shim::user_namespace::{create, of_process};
 
 use super::volumes::VolumeMounts;
 use super::{RuntimeExecutor, blocking};
-use crate::image::Image;
 use crate::user_namespace::{
     Groups, extra_ids, hidden_core_sysctl, ids_in_variables, in_bind, mounts_accounts, network_in, obstacle,
 };

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use swarm_types::container::{Mount, MountKind, Propagation};
 use swarm_types::web::{PROGRAM, SOCKETS};
 use swarm_worker_executor::ExecError;
+use swarm_worker_image::Image;
 
 use super::{RuntimeExecutor, blocking};
-use crate::image::Image;
 
 /// Returns the directory of the sockets for the web interface, beside the daemon's `own`.
 pub fn web_sockets(own: &Path) -> PathBuf {

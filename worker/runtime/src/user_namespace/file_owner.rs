@@ -9,7 +9,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use swarm_sys::walk::Walk;
 use swarm_worker_shim::config::{IdMap, IdRange};
 
-use crate::image::Digest;
+use swarm_worker_image::Digest;
 
 /// Most files of a bind mount that are looked at, because each start waits for it.
 const MOST_FILES: usize = 4096;

@@ -10,7 +10,7 @@ use swarm_types::container::{Mount, MountKind};
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::task::Task;
 
-use crate::image::Digest;
+use swarm_worker_image::Digest;
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 

@@ -9,7 +9,7 @@ use swarm_types::container::ContainerSpec;
 use swarm_worker_shim::config::{IdMap, Mount};
 use swarm_worker_shim::fill::is_empty;
 
-use crate::image::view::View;
+use swarm_worker_image::view::View;
 
 const ACCOUNTS: [&str; 2] = ["/etc/passwd", "/etc/group"];
 

@@ -8,9 +8,9 @@ use swarm_sys::error::chain;
 use swarm_worker_executor::OtherNodes;
 use swarm_worker_executor::build::BuildEventKind;
 use swarm_worker_executor::layer::{SourceNode, StepResult};
+use swarm_worker_image::{Digest, Ingest, Receiver};
 
 use super::{Done, Session};
-use crate::image::{Digest, Ingest, Receiver};
 
 /// Result of a search on other nodes.
 #[derive(Debug, PartialEq, Eq)]
@@ -95,10 +95,10 @@ mod tests {
         FindBuildStepResponse, FindImageSourceRequest, FindImageSourceResponse, LayerReader, LayerStore,
     };
     use swarm_worker_executor::{ArchiveStream, ExecError};
+    use swarm_worker_image::testing::{Tar, oci_archive};
+    use swarm_worker_image::{Compression, ImageStore, StepUses};
 
     use super::*;
-    use crate::image::testing::{Tar, oci_archive};
-    use crate::image::{Compression, ImageStore, StepUses};
 
     /// A cluster with one builder.
     struct Cluster {

@@ -10,6 +10,7 @@ use swarm_types::meta::Labels;
 use swarm_types::time::{Clock, Timestamp};
 use swarm_worker_core::image_collection::{Disk, Rules, Unused, to_remove};
 use swarm_worker_executor::{ExecError, MachineState};
+use swarm_worker_image::ImageStore;
 
 use super::super::{blocking, temporary};
 use super::NodeImages;
@@ -17,7 +18,6 @@ use super::fetch::Fetcher;
 use super::registry::is_no_space;
 use crate::build::Builder;
 use crate::container::{Containers, State};
-use crate::image::ImageStore;
 
 /// Time limit for a manager to name the images of services.
 const MANAGER_LIMIT: Duration = Duration::from_secs(5);
@@ -193,11 +193,11 @@ mod tests {
         FindImageSourceRequest, FindImageSourceResponse, LayerReader, SourceNode,
     };
     use swarm_worker_executor::{ArchiveStream, Executor, OtherNodes};
+    use swarm_worker_image::testing::Tar;
+    use swarm_worker_image::testing::real_registry::RealRegistry;
 
     use super::super::super::{RuntimeExecutor, Settings};
     use super::*;
-    use crate::image::testing::Tar;
-    use crate::image::testing::real_registry::RealRegistry;
 
     struct Now;
     impl Clock for Now {
@@ -264,7 +264,7 @@ mod tests {
         let mut names = Vec::new();
         for name in ["needed:1", "held:1", "old:1", "tagged:1", "new:1"] {
             let layer = Tar::default().file("f", name).end();
-            registry.push(name, &[layer], crate::image::Compression::Gzip, None).await;
+            registry.push(name, &[layer], swarm_worker_image::Compression::Gzip, None).await;
             let reference = registry.reference(name);
             executor.images.store.pull(&reference, None, &|_| ()).await.unwrap();
             names.push(reference.familiar());
@@ -278,7 +278,11 @@ mod tests {
                 - Duration::from_secs(hours * 3600);
             file.and_then(|file| file.set_modified(then)).unwrap();
         };
-        executor.images.store.tag(&names[3], &crate::image::Reference::parse("own:1").unwrap()).unwrap();
+        executor
+            .images
+            .store
+            .tag(&names[3], &swarm_worker_image::Reference::parse("own:1").unwrap())
+            .unwrap();
         let collect = || executor.images.collector.collect(executor.settings.image_rules);
         names[..4].iter().for_each(|name| age(name, 2));
         let left =

@@ -9,13 +9,13 @@ use swarm_worker_executor::ExecError;
 use swarm_worker_executor::image::{
     DiskUsage, GetDiskUsageResponse, PruneImagesRequest, PruneImagesResponse,
 };
+use swarm_worker_image::{self as image, ImageStore};
 
 use super::super::containers::NodeContainers;
 use super::super::temporary;
 use super::info;
 use crate::build::Builder;
 use crate::container::State;
-use crate::image::{self, ImageStore};
 
 /// Removes unused images. Blocks on the disk.
 pub(super) fn prune(

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use swarm_types::image::name::{HUB, ImageName};
 use swarm_worker_executor::{ExecError, OtherNodes};
+use swarm_worker_image::{Flights, Image, ImageStore, PullError, PullProgress, Pulled, Reference};
 use tokio::sync::Mutex;
 use tokio_util::io::StreamReader;
 
 use super::super::{fatal, temporary};
 use super::registry::{is_no_space, login, no_space, refused};
 use super::transfer::Transfer;
-use crate::image::{Flights, Image, ImageStore, PullError, PullProgress, Pulled, Reference};
 
 /// Time without an answer from a registry, after which other nodes are tried as well.
 const SILENCE: Duration = Duration::from_secs(3);

@@ -8,11 +8,13 @@ use swarm_sys::error::chain;
 use swarm_types::task::placement::Platform;
 use swarm_worker_executor::image::{LayerState, PullStep};
 use swarm_worker_executor::{ExecError, ImageInfo, Known, RegistryAuth};
+use swarm_worker_image::{
+    self as image, ErrorClass, Image, ImageStore, Progress, PullError, PullProgress, Reference,
+};
 use tokio::sync::mpsc;
 
 use super::super::{fatal, temporary};
 use super::info;
-use crate::image::{self, ErrorClass, Image, ImageStore, Progress, PullError, PullProgress, Reference};
 
 /// Time limit for a registry to resolve a tag.
 const LOOK: Duration = Duration::from_secs(30);
@@ -171,11 +173,11 @@ pub(super) async fn tags(
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
+    use swarm_worker_image::testing::Tar;
+    use swarm_worker_image::testing::real_registry::RealRegistry;
+    use swarm_worker_image::{Compression, Settings};
 
     use super::*;
-    use crate::image::testing::Tar;
-    use crate::image::testing::real_registry::RealRegistry;
-    use crate::image::{Compression, Settings};
 
     /// Services have a digest in the name of their image. Their login is renewed only if this succeeds.
     #[tokio::test]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use swarm_sys::lock;
 use swarm_types::time::Timestamp;
+use swarm_worker_image::{Digest, Image};
 
 use super::NodeImages;
-use crate::image::{Digest, Image};
 
 /// Exit codes of a program that cannot be executed or loaded, or that gets SIGILL, SIGBUS or SIGSEGV.
 const CRASHES: [i32; 5] = [126, 127, 132, 135, 139];

@@ -10,7 +10,7 @@ use swarm_worker_executor::layer::{FetchState, FindImageSourceRequest, SourceNod
 use swarm_worker_executor::{ExecError, OtherNodes};
 use tracing::{debug, info};
 
-use crate::image::{Digest, Expectation, Image, ImageStore, Ingest, ReceiveError, Receiver, Reference};
+use swarm_worker_image::{Digest, Expectation, Image, ImageStore, Ingest, ReceiveError, Receiver, Reference};
 
 /// Interval of reports. The leader may answer each with another source.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -184,10 +184,10 @@ mod tests {
     use swarm_worker_executor::RegistryAuth;
     use swarm_worker_executor::layer::FindBuildStepResponse;
     use swarm_worker_executor::layer::{FindImageSourceResponse, LayerReader, LayerStore, Presence};
+    use swarm_worker_image::Compression;
+    use swarm_worker_image::testing::{Tar, oci_archive};
 
     use super::*;
-    use crate::image::Compression;
-    use crate::image::testing::{Tar, oci_archive};
 
     /// Names these sources, one for each request. `holder` has the image, `empty` does not, and all others are unreachable.
     struct Leader {

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use swarm_worker_executor::ArchiveStream;
 use swarm_worker_executor::build::{Build, BuildEventKind};
+use swarm_worker_image::ImageStore;
 use swarm_worker_runtime::build::{Builder, ProcessSettings};
 use swarm_worker_runtime::build_steps::BuildSteps;
 use swarm_worker_runtime::cgroup::Controllers;
 use swarm_worker_runtime::container::Settings;
-use swarm_worker_runtime::image::ImageStore;
 
 use super::{DEADLINE, SystemClock, daemon, shim, within};
 
