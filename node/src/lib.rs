@@ -49,8 +49,8 @@ use clap::CommandFactory;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 
+use swarm_worker_build as build;
 use swarm_worker_network_https as https;
-use swarm_worker_runtime::build;
 use swarm_worker_runtime::volume::saved;
 
 pub use clock::SystemClock;

@@ -20,11 +20,11 @@ use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::id::NetworkId;
 use swarm_types::time::Clock;
+use swarm_worker_build::{Ended, Runtime, StepId, StepNetwork};
 use swarm_worker_executor::{LogLine, TaskNetworks};
 use swarm_worker_process::job::Cgroups;
 use swarm_worker_shim::config::{ContainerConfig, Network, UserNamespace};
 
-use crate::build::{Ended, Runtime, StepId, StepNetwork};
 use crate::cgroup::JobCgroups;
 use crate::container::{Containers, LogOptions, OpenError, Settings, StartError};
 use crate::hosts_file::own_hosts;

@@ -1,13 +1,11 @@
 //! Runs containers, and stores images and volumes on this machine. Uses the kernel, and no state of the cluster.
 
 pub mod apparmor;
-pub mod build;
 pub mod build_steps;
 pub mod cdi;
 pub mod cgroup;
 pub mod clock_state;
 pub mod container;
-pub mod dockerfile;
 pub mod executor;
 mod log_driver;
 pub mod selinux;

@@ -8,11 +8,11 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::network::AttachmentSpec;
 use swarm_types::task::{STANDALONE, Task, TaskSpec};
+use swarm_worker_build::StepNetwork;
 use swarm_worker_executor::TaskNetworks;
 use swarm_worker_shim::user_namespace::create;
 
 use super::BuildSteps;
-use crate::build::StepNetwork;
 use crate::resolv_conf::{resolv_conf_of_host, resolv_conf_of_node};
 use crate::user_namespace::network_in;
 

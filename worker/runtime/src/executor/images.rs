@@ -15,6 +15,7 @@ use futures::stream::{BoxStream, StreamExt};
 use swarm_types::container::volume::IMAGE_VOLUMES;
 use swarm_types::task::placement::Platform;
 use swarm_types::time::{Clock, Timestamp};
+use swarm_worker_build::Builder;
 use swarm_worker_core::image_collection::Rules;
 use swarm_worker_executor::build::{Build, BuildEvent};
 use swarm_worker_executor::image::{
@@ -32,7 +33,6 @@ use tokio_util::io::{ReaderStream, StreamReader};
 
 use super::containers::NodeContainers;
 use super::{blocking, fatal, temporary};
-use crate::build::Builder;
 pub(super) use collection::Collector;
 use collection::since_1970;
 use fetch::Fetcher;

@@ -12,6 +12,7 @@ use swarm_types::meta::Labels;
 use swarm_types::task::generic::Declared;
 use swarm_types::task::resources::Resources;
 use swarm_types::time::Clock;
+use swarm_worker_build::{Builder, ProcessSettings};
 use swarm_worker_core::image_collection::Rules;
 use swarm_worker_executor::{NoNetworks, TaskNetworks};
 use swarm_worker_image::{
@@ -29,7 +30,6 @@ use super::health::HealthChecks;
 use super::images::NodeImages;
 use super::networks::NodeNetworks;
 use super::volumes::NodeVolumes;
-use crate::build::{Builder, ProcessSettings};
 use crate::build_steps::BuildSteps;
 use crate::container::OpenError;
 use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};

@@ -8,6 +8,7 @@ use nix::sys::statvfs::{Statvfs, statvfs};
 use swarm_sys::machine::memory;
 use swarm_types::meta::Labels;
 use swarm_types::time::{Clock, Timestamp};
+use swarm_worker_build::Builder;
 use swarm_worker_core::image_collection::{Disk, Rules, Unused, to_remove};
 use swarm_worker_executor::{ExecError, MachineState};
 use swarm_worker_image::ImageStore;
@@ -16,7 +17,6 @@ use super::super::{blocking, temporary};
 use super::NodeImages;
 use super::fetch::Fetcher;
 use super::registry::is_no_space;
-use crate::build::Builder;
 use crate::container::{Containers, State};
 
 /// Time limit for a manager to name the images of services.

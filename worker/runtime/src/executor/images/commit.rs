@@ -3,7 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::build::Container;
+use swarm_worker_build::Container;
+
 use crate::container::{ContainerConfig, Containers};
 
 /// A container of which an image is made.

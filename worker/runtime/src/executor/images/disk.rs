@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_sys::walk::size;
 use swarm_types::meta::Labels;
 use swarm_types::time::Timestamp;
+use swarm_worker_build::Builder;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::image::{
     DiskUsage, GetDiskUsageResponse, PruneImagesRequest, PruneImagesResponse,
@@ -14,7 +15,6 @@ use swarm_worker_image::{self as image, ImageStore};
 use super::super::containers::NodeContainers;
 use super::super::temporary;
 use super::info;
-use crate::build::Builder;
 use crate::container::State;
 
 /// Removes unused images. Blocks on the disk.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use swarm_worker_build::{Builder, ProcessSettings};
 use swarm_worker_executor::ArchiveStream;
 use swarm_worker_executor::build::{Build, BuildEventKind};
 use swarm_worker_image::ImageStore;
-use swarm_worker_runtime::build::{Builder, ProcessSettings};
 use swarm_worker_runtime::build_steps::BuildSteps;
 use swarm_worker_runtime::cgroup::Controllers;
 use swarm_worker_runtime::container::Settings;

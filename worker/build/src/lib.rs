@@ -18,6 +18,7 @@ mod commit;
 mod context;
 mod copy;
 mod disk;
+pub mod dockerfile;
 mod gzip;
 mod host;
 mod image_files;
@@ -65,7 +66,7 @@ use swarm_sys::walk::size;
 use swarm_worker_image::unpack::UnpackError;
 use swarm_worker_image::{ImageStore, Reference, StoreError};
 
-use crate::dockerfile::{Dockerfile, DockerfileError};
+use dockerfile::{Dockerfile, DockerfileError};
 use process::Process;
 
 /// `RAMFS_MAGIC` of linux/magic.h.
@@ -156,12 +157,12 @@ impl Builder {
     }
 
     /// True if user namespaces are on for this node, whose state folder contains the builder's.
-    pub(crate) fn are_user_namespaces_on(&self) -> bool {
+    pub fn are_user_namespaces_on(&self) -> bool {
         self.dir.parent().is_some_and(swarm_worker_executor::user_namespaces::are_on)
     }
 
     /// Sets the source of the steps that other nodes have cached.
-    pub(crate) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
+    pub fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
         *self.others.write().unwrap_or_else(PoisonError::into_inner) = Some(others);
     }
 
@@ -186,7 +187,7 @@ impl Builder {
     }
 
     /// Removes the caches of `RUN --mount=type=cache` and the files of contexts, and returns the freed bytes.
-    pub(crate) fn clear_caches(&self) -> u64 {
+    pub fn clear_caches(&self) -> u64 {
         let clear = |dir: PathBuf| {
             let bytes = size(&dir);
             if tree::remove(&dir).is_ok() { bytes } else { 0 }
@@ -195,7 +196,7 @@ impl Builder {
     }
 
     /// Removes the whole build cache, unless a build runs, and returns the freed bytes. Blocks on the disk.
-    pub(crate) fn clear_if_idle(&self) -> Result<u64, StoreError> {
+    pub fn clear_if_idle(&self) -> Result<u64, StoreError> {
         let Ok(_idle) = self.running.try_write() else { return Ok(0) };
         let (files, layers) = (self.clear_caches(), self.images.layer_bytes());
         self.images.clear_build_cache(swarm_types::time::Timestamp::ZERO, 0)?;
@@ -204,7 +205,7 @@ impl Builder {
     }
 
     /// Returns the size of the caches of `RUN --mount=type=cache` and of the files of contexts, in bytes.
-    pub(crate) fn cache_bytes(&self) -> u64 {
+    pub fn cache_bytes(&self) -> u64 {
         self.caches().iter().map(|dir| size(dir)).sum()
     }
 

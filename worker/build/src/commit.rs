@@ -22,7 +22,7 @@ impl Builder {
     ///
     /// # Errors
     /// If the container does not exist, or a change is invalid.
-    pub(crate) async fn commit(
+    pub async fn commit(
         self: &Arc<Self>,
         commit: &Commit,
         container: &dyn Container,
