@@ -15,7 +15,7 @@ use swarm_sys::error::chain;
 use swarm_types::task::resources::unenforced;
 use swarm_worker_network_node::missing_features;
 use swarm_worker_runtime::cgroup::Controllers;
-use swarm_worker_runtime::volume::missing_for_pool;
+use swarm_worker_volume::missing_for_pool;
 
 /// Folder that exists everywhere, and is covered by an empty file system during the check.
 const SCRATCH: &str = "/tmp";

@@ -51,7 +51,7 @@ use nix::sys::stat::{Mode, umask};
 
 use swarm_worker_build as build;
 use swarm_worker_network_https as https;
-use swarm_worker_runtime::volume::saved;
+use swarm_worker_volume::saved;
 
 pub use clock::SystemClock;
 pub use join::join_without_daemon;

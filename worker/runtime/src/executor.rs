@@ -113,11 +113,11 @@ use volumes::NodeVolumes;
 pub use web::web_sockets;
 
 use swarm_worker_shim::config::container_limits;
+use swarm_worker_volume::path_check::PathChecks;
 
 use crate::build_steps::BuildSteps;
 use crate::log_driver::LogForwarder;
 use crate::user_namespace::{LayerOwners, Ranges};
-use crate::volume::path_check::PathChecks;
 
 /// Runs the containers of tasks on this machine.
 pub struct RuntimeExecutor {

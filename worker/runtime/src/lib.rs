@@ -9,7 +9,6 @@ pub mod container;
 pub mod executor;
 mod log_driver;
 pub mod selinux;
-pub mod volume;
 
 mod device_filter;
 mod hosts_file;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use swarm_worker_runtime::volume::missing_for_pool;
+use swarm_worker_volume::missing_for_pool;
 
 use super::{Observation, Unavailable, ensure_equal};
 use crate::self_test::cluster::{Cluster, MANAGER};

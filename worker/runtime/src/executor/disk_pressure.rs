@@ -13,13 +13,13 @@ use swarm_types::time::Clock;
 use swarm_worker_core::disk_pressure::{Consumer, Pressure, Shortage, describe};
 use swarm_worker_core::image_collection::Disk;
 use swarm_worker_executor::ExecError;
+use swarm_worker_volume::{POOL_IMAGE, Volumes};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::containers::NodeContainers;
 use super::images::{Collector, is_no_space};
 use super::{blocking, temporary};
-use crate::volume::{POOL_IMAGE, Volumes};
 
 /// Interval of the measurements, and the shortest time between two.
 const PERIOD: Duration = Duration::from_secs(10);

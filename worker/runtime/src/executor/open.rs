@@ -18,6 +18,9 @@ use swarm_worker_executor::{NoNetworks, TaskNetworks};
 use swarm_worker_image::{
     ImageStore, OpenError as ImageOpenError, RegistrySettings, Settings as ImageSettings,
 };
+use swarm_worker_volume::Volumes;
+use swarm_worker_volume::path_check::PathChecks;
+use swarm_worker_volume::saved::{Saving, open_folder};
 
 use super::RuntimeExecutor;
 use super::attach::Starts;
@@ -33,9 +36,6 @@ use super::volumes::NodeVolumes;
 use crate::build_steps::BuildSteps;
 use crate::container::OpenError;
 use crate::user_namespace::{LayerOwners, OF_CONTAINERS, Ranges};
-use crate::volume::Volumes;
-use crate::volume::path_check::PathChecks;
-use crate::volume::saved::{Saving, open_folder};
 
 /// Settings of a node's runtime.
 #[derive(Debug, Clone)]

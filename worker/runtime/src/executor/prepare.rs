@@ -7,6 +7,7 @@ use swarm_worker_core::image_config::{Process, merge};
 use swarm_worker_executor::{ExecError, Missing};
 use swarm_worker_image::Image;
 use swarm_worker_shim::config::LogTarget;
+use swarm_worker_volume::path_check::PathState;
 
 use super::config::{config, image_config};
 use super::log_target::{self, Origin};
@@ -14,7 +15,6 @@ use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
 use crate::container::{Containers, State};
 use crate::user_namespace::allow_tun;
-use crate::volume::path_check::PathState;
 
 impl RuntimeExecutor {
     pub(super) async fn prepare(&self, task: &Task) -> Result<(), ExecError> {

@@ -31,13 +31,13 @@ use swarm_worker_executor::snapshot::SnapshotService;
 use swarm_worker_executor::volume::{PoolState, VolumeContent, VolumeReader, VolumeStart, VolumeWriter};
 use swarm_worker_executor::{ExecError, RemoveVolume, VolumeInfo, VolumeService, VolumeUse};
 use swarm_worker_shim::config::{Mount, Propagation};
+use swarm_worker_volume::saved::Saving;
+use swarm_worker_volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
 use super::containers::NodeContainers;
 use super::{blocking, fatal, temporary};
-use crate::volume::saved::Saving;
-use crate::volume::{Outdated, Reason, Record, VolumeError, Volumes, Watch};
 use copy::{FinalPasses, Reader, Writer};
 
 /// Mounts of volumes by target path.

@@ -24,5 +24,6 @@ mod image_build_misled;
 mod image_build_projects;
 mod shutdown;
 mod support;
+mod volume_killed;
 mod volume_orders;
 mod volume_share;

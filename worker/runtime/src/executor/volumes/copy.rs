@@ -15,14 +15,14 @@ use swarm_worker_executor::volume::{
     ReadSnapshots, VolumeContent, VolumePiece, VolumeReader, VolumeReading, VolumeStart, VolumeStream,
     VolumeWriter,
 };
+use swarm_worker_volume::outgoing::Outgoing;
+use swarm_worker_volume::{Arriving, ChangeTime, VolumeError, Volumes};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::super::{fatal, temporary};
 use super::NodeVolumes;
-use crate::volume::outgoing::Outgoing;
-use crate::volume::{Arriving, ChangeTime, VolumeError, Volumes};
 
 /// Limit of pieces that wait for the other node.
 pub(super) const WINDOW: usize = 32;

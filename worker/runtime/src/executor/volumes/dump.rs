@@ -12,7 +12,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-use crate::volume::saved::{DUMP, reserve};
+use swarm_worker_volume::saved::{DUMP, reserve};
 
 /// Interval at which the free space is read, and the progress is reported.
 const LOOK: Duration = Duration::from_secs(1);

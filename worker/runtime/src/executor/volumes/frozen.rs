@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::Mount;
+use swarm_worker_volume::Turn;
+use swarm_worker_volume::saved::Process;
 use tokio::process::Child;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,8 +22,6 @@ use super::super::containers::NodeContainers;
 use super::super::temporary;
 use super::NodeVolumes;
 use crate::container::State;
-use crate::volume::Turn;
-use crate::volume::saved::Process;
 
 /// Start of the names of files with IDs.
 const RECORD: &str = "frozen-";

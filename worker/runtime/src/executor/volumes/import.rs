@@ -9,12 +9,12 @@ use swarm_sys::lock;
 use swarm_sys::walk::size;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::volume::{ReadSnapshots, VolumePiece, VolumeReader, VolumeReading, VolumeStart};
+use swarm_worker_volume::Volumes;
+use swarm_worker_volume::sent::Sent;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::copy::{Piece, Sender, WINDOW, blocking, threads};
-use crate::volume::Volumes;
-use crate::volume::sent::Sent;
 
 pub(super) struct DirectoryReader {
     store: Volumes,

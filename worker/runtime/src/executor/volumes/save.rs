@@ -10,6 +10,8 @@ use futures::{Stream, StreamExt};
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_worker_executor::ExecError;
 use swarm_worker_executor::saved_volume::{SaveEvent, SaveMethod, SaveProgress, SaveVolumes};
+use swarm_worker_volume::Turn;
+use swarm_worker_volume::saved::{Bases, Marks, Message, Origin, Process, Work};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::super::temporary;
@@ -19,8 +21,6 @@ use super::copy::{Users, blocking, refused};
 use super::dump::Dump;
 use super::frozen::{FROZEN_MAX, Writers};
 use super::saved::progress;
-use crate::volume::Turn;
-use crate::volume::saved::{Bases, Marks, Message, Origin, Process, Work};
 
 /// Interval of messages while commands of containers are run, so that the manager goes on waiting.
 const SIGN: Duration = Duration::from_secs(30);

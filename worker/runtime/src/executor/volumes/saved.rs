@@ -16,12 +16,12 @@ use swarm_worker_executor::saved_volume::{
     SaveVolumes, SavedVolumes,
 };
 use swarm_worker_executor::volume::{VolumeContent, VolumeStart};
+use swarm_worker_volume::saved::{Message, Work};
 use tokio::task::JoinSet;
 
 use super::NodeVolumes;
 use super::commands::Operation;
 use super::copy::{Users, blocking, refused};
-use crate::volume::saved::{Message, Work};
 
 /// Number of events that wait for their reader.
 const EVENTS_MAX: usize = 16;

@@ -15,6 +15,8 @@ use swarm_worker_executor::ExecError;
 use swarm_worker_executor::snapshot::{
     Replaced, RestoreSnapshot, SnapshotService, TakeEvent, TakeSnapshots, TakenSnapshots,
 };
+use swarm_worker_volume::snapshot::{Pinned, Taking};
+use swarm_worker_volume::{Reason, VolumeError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -22,8 +24,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::super::{blocking, fatal, temporary};
 use super::NodeVolumes;
 use super::frozen::Writers;
-use crate::volume::snapshot::{Pinned, Taking};
-use crate::volume::{Reason, VolumeError};
 
 /// Longest time for which containers are frozen.
 const FROZEN_MAX: Duration = Duration::from_secs(5);

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use swarm_types::id::TaskId;
 use swarm_worker_executor::ExecError;
 use swarm_worker_shim::config::Mount;
+use swarm_worker_volume::{ContainerKind, VolumeError};
 
 use super::super::temporary;
 use super::NodeVolumes;
 use crate::container::{Containers, State};
-use crate::volume::{ContainerKind, VolumeError};
 
 impl NodeVolumes {
     /// Returns the containers that use volumes and directories of this node, by the path of the data.
