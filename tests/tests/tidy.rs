@@ -74,16 +74,35 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("worker/network/wireguard", &["sys", "worker/process"]),
     ("worker/process", &["sys"]),
     ("worker/repository", &["types", "sys"]),
+    ("worker/image", &["types", "sys", "worker/executor"]),
     (
-        "worker/runtime",
+        "worker/build",
+        &["types", "sys", "worker/core", "worker/executor", "worker/image", "worker/process", "worker/shim"],
+    ),
+    (
+        "worker/volume",
         &[
             "types",
             "sys",
             "worker/core",
             "worker/executor",
+            "worker/process",
             "worker/repository",
             "worker/shim",
+        ],
+    ),
+    (
+        "worker/runtime",
+        &[
+            "types",
+            "sys",
+            "worker/build",
+            "worker/core",
+            "worker/executor",
+            "worker/image",
             "worker/process",
+            "worker/shim",
+            "worker/volume",
         ],
     ),
     (
@@ -96,10 +115,13 @@ const ARROWS: &[(&str, &[&str])] = &[
             "gateway",
             "manager/server",
             "worker/agent",
+            "worker/build",
             "worker/executor",
+            "worker/image",
             "worker/network/https",
             "worker/network/node",
             "worker/runtime",
+            "worker/volume",
         ],
     ),
     ("gateway/model", &["types", "proto"]),
@@ -622,7 +644,7 @@ fn tests_do_not_contain_the_path_of_the_checkout() {
 
 #[test]
 fn unsafe_code_is_in_one_file_of_a_crate() {
-    let crates = ["network/kernel", "network/node", "network/wireguard", "runtime", "shim"];
+    let crates = ["network/kernel", "network/node", "network/wireguard", "runtime", "shim", "volume"];
     let mut allowed = crates.map(|name| format!("worker/{name}/src/sys.rs")).to_vec();
     allowed.push("sys/src/raw.rs".to_owned());
     let allows = concat!("allow(", "unsafe_code");
@@ -641,18 +663,18 @@ const DESTRUCTIVE: [&str; 7] = [
     ".remove_snapshot(",
     ".remove_snapshots_if(",
 ];
-/// Files of the runtime's volume code outside of `volume/retire` with such calls: their number, and what they are for.
+/// Files of the volume code in `worker`, except for the module `retire`, with such calls: their number, and what they are for.
 const NO_VOLUME_DATA: [(&str, usize, &str); 10] = [
-    ("executor/volumes/commands.rs", 2, "records of backup commands"),
-    ("volume/delta.rs", 1, "scratch directory of a mirror"),
-    ("volume/directory.rs", 1, "a new volume, whose rename fails if the name is taken"),
-    ("volume/pool/image.rs", 1, "a new pool"),
-    ("volume/saved/process.rs", 1, "cache of a repository"),
-    ("volume/snapshot.rs", 2, "a snapshot that has no record yet"),
-    ("volume/snapshot/pin.rs", 1, "a snapshot that has no record any more"),
-    ("volume/snapshot/reuse.rs", 1, "the same, as the start of the next one"),
-    ("volume/snapshot/take.rs", 1, "links of a snapshot that is being taken"),
-    ("volume/snapshot/tree.rs", 1, "files of a snapshot that is being taken"),
+    ("runtime/src/executor/volumes/commands.rs", 2, "records of backup commands"),
+    ("volume/src/delta.rs", 1, "scratch directory of a mirror"),
+    ("volume/src/directory.rs", 1, "a new volume, whose rename fails if the name is taken"),
+    ("volume/src/pool/image.rs", 1, "a new pool"),
+    ("volume/src/saved/process.rs", 1, "cache of a repository"),
+    ("volume/src/snapshot.rs", 2, "a snapshot that has no record yet"),
+    ("volume/src/snapshot/pin.rs", 1, "a snapshot that has no record any more"),
+    ("volume/src/snapshot/reuse.rs", 1, "the same, as the start of the next one"),
+    ("volume/src/snapshot/take.rs", 1, "links of a snapshot that is being taken"),
+    ("volume/src/snapshot/tree.rs", 1, "files of a snapshot that is being taken"),
 ];
 
 #[test]
@@ -678,18 +700,23 @@ fn one_module_knows_the_names_of_docker_hub() {
 
 #[test]
 fn one_module_deletes_and_replaces_volume_data() {
-    let mut odd = Vec::new();
-    for (path, text) in sources() {
-        let Some(own) = path.strip_prefix("worker/runtime/src/") else { continue };
-        if !(own.starts_with("volume") || own.starts_with("executor/volumes"))
-            || own.starts_with("volume/retire")
+    let (sources, mut odd) = (sources(), Vec::new());
+    for (file, ..) in NO_VOLUME_DATA {
+        assert!(sources.contains_key(&format!("worker/{file}")), "{file} of NO_VOLUME_DATA does not exist");
+    }
+    for (path, text) in sources {
+        let Some(own) = path.strip_prefix("worker/") else { continue };
+        if !(own.starts_with("volume/") || own.starts_with("runtime/src/executor/volumes"))
+            || own.starts_with("volume/src/retire")
         {
             continue;
         }
         let found: usize = DESTRUCTIVE.iter().map(|call| before_tests(&text).matches(call).count()).sum();
         let allowed = NO_VOLUME_DATA.iter().find(|(file, ..)| *file == own).map_or(0, |(_, count, _)| *count);
         if found != allowed {
-            odd.push(format!("{path} has {found} of {DESTRUCTIVE:?}, not {allowed}: use volume/retire.rs"));
+            odd.push(format!(
+                "{path} has {found} of {DESTRUCTIVE:?}, not {allowed}: use worker/volume/src/retire.rs"
+            ));
         }
     }
     no_complaints("calls that can destroy volume data", &odd);

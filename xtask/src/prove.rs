@@ -200,7 +200,7 @@ const PROOFS: &[Proof] = &[
         about: "300 power cuts on each file system, and during standby copies",
         run: |_, _| {
             long_form(
-                "swarm_worker_runtime",
+                "swarm_worker_volume",
                 &["power_loss::interrupted_steps", "standby::a_power_cut"],
                 &[("SWARM_TEST_POWER_CUTS", "300")],
             )
@@ -216,7 +216,7 @@ const PROOFS: &[Proof] = &[
         about: "50 seeds of random file operations between standby copies",
         run: |_, _| {
             long_form(
-                "swarm_worker_runtime",
+                "swarm_worker_volume",
                 &["standby::after_random_changes"],
                 &[("SWARM_TEST_COPY_SEEDS", "50")],
             )

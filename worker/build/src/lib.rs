@@ -2,14 +2,15 @@
 //!
 //! [`Builder`] is the builder of the node. A build runs in a [`process`] of its own, whose [`program`] runs a [`job`]
 //! and requests images and containers from the daemon, its [`host`]. [`steps`] implements the instructions, [`state`]
-//! is the unfinished image, [`View`](swarm_worker_image::view::View) reads its files without a mount, and [`layer`] writes archives of changes. The
-//! result of each step is cached under a digest of all that it depends on (`build-cache.json` of the image store).
+//! is the unfinished image, and [`layer`] writes archives of changes. The result of each step is cached under a digest
+//! of all that it depends on (`build-cache.json` of the image store).
+//!
+//! This crate starts no container: its caller implements [`Runtime`] for the `RUN` steps, and [`Container`] for a commit. It
+//! reads Dockerfiles ([`dockerfile`]), contexts and the files of steps as root, and trusts none of them.
 //!
 //! ```text
-//! build/tmp/<n>/        context and files of one build     }
-//! build/containers/     steps that run                     }  removed when the daemon starts
-//! build/secrets/        secrets, in memory                 }
-//! build/id-ranges/      ids of the builds' user namespaces }
+//! build/tmp/<n>/        context and files of one build  }  removed when the daemon starts
+//! build/secrets/        secrets, in memory              }
 //! build/cache/<id>/     RUN --mount=type=cache
 //! build/contexts/<id>/  files of contexts, of which the next build gets only the changes
 //! ```

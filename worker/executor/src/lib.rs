@@ -1,4 +1,5 @@
-//! [`Executor`]: interface between the agent and a container runtime, with a file for each noun.
+//! [`Executor`]: interface between the agent and a container runtime, with a file for each noun. Both depend on
+//! this crate, and neither on the other.
 //!
 //! The agent's core decides the next step of each task (`swarm_worker_core::step`), and the executor performs it:
 //!

@@ -5,6 +5,9 @@
 //! [`pull`](ImageStore::pull) and [`load_archive`](ImageStore::load_archive) add images, and
 //! [`export`](ImageStore::export) copies them to another node. `serve.rs` and `receive.rs` are the ends of a direct
 //! transfer between two nodes.
+//!
+//! Builds add layers through an [`Ingest`], and read files through a [`view`]. The store knows no container: the runtime
+//! takes a lease for each, which keeps its layers. All content is untrusted, and is verified by its digest.
 
 mod archive;
 mod auth;

@@ -86,7 +86,7 @@ impl Reference {
         format!("{}{}", self.familiar_name(), self.suffix())
     }
     /// Returns the name of the same repository with only `digest`.
-    pub fn with_digest(&self, digest: Digest) -> Reference {
+    pub(crate) fn with_digest(&self, digest: Digest) -> Reference {
         Reference { tag: None, digest: Some(digest), ..self.clone() }
     }
     /// Returns the same repository and tag in another registry.

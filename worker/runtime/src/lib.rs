@@ -1,4 +1,8 @@
-//! Runs containers, and stores images and volumes on this machine. Uses the kernel, and no state of the cluster.
+//! Runs the containers of this machine. Uses the kernel, and no state of the cluster.
+//!
+//! [`container`] creates, starts and removes containers through `swarmd-shim`, within the limits of [`cgroup`]. [`executor`]
+//! implements the agent's traits with them and with the crates for images, builds and volumes. [`build_steps`] runs the
+//! containers of builds.
 
 pub mod apparmor;
 pub mod build_steps;

@@ -8,6 +8,17 @@
 //! ```
 //!
 //! `DIR/NAME` is a link into the pool if the volume needs reflinks, and `DIR` has none.
+//!
+//! | Job | Start with |
+//! |---|---|
+//! | create, mount and list volumes | [`Volumes`] |
+//! | copy one to another node | [`outgoing`], [`Arriving`] |
+//! | take and restore snapshots | [`snapshot`] |
+//! | save to a repository, and restore from it | [`saved`] |
+//! | delete or replace data, with a [`Reason`] | `retire.rs`, and no other module |
+//!
+//! This crate does not know which containers run: the runtime checks that, and freezes them. Containers may change the files
+//! of a volume while they are read as root, so no link is followed.
 
 mod attributes;
 mod base;

@@ -83,6 +83,7 @@ const SLOW: &[(&str, &[&str])] = &[
         "container_task::a_task_runs_when_it_is_healthy",
         "image_build_debian::",
         "image_build_projects::",
+        "volume_killed::",
         "volume_orders::",
         "volume_share::a_hung",
     ]),
@@ -95,9 +96,10 @@ const SLOW: &[(&str, &[&str])] = &[
         "service::update::sequence_tests::",
         "store::tests::a_hundred_thousand",
     ]),
+    ("swarm_worker_build", &["dockerfile::hostile::time_grows"]),
     ("swarm_worker_network_plan", &["properties::laws_hold"]),
     ("swarm_worker_repository", &["reader::tests::damaged_", "two_clusters::", "writer::changes::tests::copies_"]),
-    ("swarm_worker_runtime", &["dockerfile::hostile::time_grows", "volume::pool::", "volume::saved::"]),
+    ("swarm_worker_volume", &["pool::", "saved::"]),
     ("wireguard", &["helper::one_that_does_not_answer", "tunnel::a_peer_that_returns"]),
 ];
 
@@ -133,7 +135,7 @@ const FULL_ONLY: &[(&str, &str)] = &[
     ("swarm_worker_network_plan", "properties::laws_hold"),                  //  21 s; kernel::plan::
     ("swarm_worker_repository", "two_clusters::two_clusters_use_a_folder"),  //  11 s; the same with S3
     ("swarm_worker_repository", "two_clusters::two_clusters_use_an_sftp"),   //  11 s; the same with S3, hosts::guides::
-    ("swarm_worker_runtime", "volume::saved::tests::later_copies"),          //  17 s; the rest of its module
+    ("swarm_worker_volume", "saved::tests::later_copies"),                   //  17 s; the rest of its module
 ];
 
 /// A set of tests. Each contains the one before it.
