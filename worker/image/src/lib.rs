@@ -57,7 +57,7 @@ pub mod testing;
 pub use compression::Compression;
 
 pub use archive::JSON_MAX;
-pub use auth::{AuthFileError, RegistryAuth, auth_for};
+pub use auth::RegistryAuth;
 pub use build_cache::StepUses;
 pub use built::is_archive;
 pub use config::ImageConfig;
