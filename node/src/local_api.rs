@@ -153,9 +153,9 @@ impl v1::local_node_server::LocalNode for LocalApi {
 
 /// Converts the error of an operation on this machine.
 fn refused(error: ExecError) -> Status {
-    match error {
-        ExecError::Fatal(text) | ExecError::Missing(_, text) => Status::failed_precondition(text),
-        ExecError::Temporary(text) => Status::unavailable(text),
+    match error.is_temporary() {
+        true => Status::unavailable(error.to_string()),
+        false => Status::failed_precondition(error.to_string()),
     }
 }
 

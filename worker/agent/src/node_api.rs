@@ -27,11 +27,11 @@ use futures::stream::{self, BoxStream};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::{COMMAND_METADATA, MAX_MESSAGE_BYTES, byte_stream, v1};
 use swarm_types::id::TaskId;
-use swarm_worker_executor::{ExecError, Executor, Missing, RemoveVolume};
+use swarm_worker_executor::{ExecError, Executor, RemoveVolume};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use v1::node_api_server::{NodeApi as NodeApiService, NodeApiServer};
 
@@ -130,15 +130,9 @@ impl NodeApi {
 }
 
 pub(crate) fn status(error: ExecError) -> Status {
-    match error {
-        ExecError::Temporary(text) => Status::unavailable(shortened(text)),
-        ExecError::Fatal(text) | ExecError::Missing(Missing::BindSource | Missing::Gpu, text) => {
-            Status::failed_precondition(shortened(text))
-        }
-        ExecError::Missing(Missing::Image, text) => {
-            Refusal::NoSuchImage.mark(Status::failed_precondition(shortened(text)))
-        }
-    }
+    let code = if error.is_temporary() { Code::Unavailable } else { Code::FailedPrecondition };
+    let status = Status::new(code, shortened(error.to_string()));
+    if error.lacks_image() { Refusal::NoSuchImage.mark(status) } else { status }
 }
 
 /// Removes the middle of a long text. The text of a status is sent as an HTTP/2 header, and responses with

@@ -72,14 +72,13 @@ async fn execute(executor: Arc<dyn Executor>, task: &Task, op: Op, waits: &Waits
         Op::Remove => executor.remove(task.id).await.map(|()| Outcome::Done),
     };
     outcome.unwrap_or_else(|e| match e {
-        ExecError::Temporary(err) => failed(true, err),
-        ExecError::Fatal(err) | ExecError::Missing(Missing::Image, err) => failed(false, err),
         ExecError::Missing(Missing::Gpu, err) => {
             Outcome::Failed(Failure { temporary: true, err, reason: TaskReason::WaitsForGpu })
         }
         ExecError::Missing(Missing::BindSource, err) => {
             Outcome::Failed(Failure { temporary: false, err, reason: TaskReason::NoBindSource })
         }
+        other => failed(other.is_temporary(), other.to_string()),
     })
 }
 

@@ -157,7 +157,7 @@ impl StandaloneContainers {
         self.ready().await;
         let image = container.task.spec.container.image.clone();
         let known = self.shared.executor.images().details(image.clone()).await;
-        known.map_err(|_| Refusal::Missing(format!("No such image: {image}")))?;
+        known.map_err(|_| Refusal::NoSuchImage(image.to_string()))?;
         let (id, container_id) = {
             let mut ids = lock(&self.shared.ids);
             let digits = [(); 4].map(|()| format!("{:016x}", ids.next_u64()));

@@ -1,6 +1,7 @@
 //! [`Registry`]: client of one registry, with time limits and limited attempts (OCI distribution-spec, "Pull").
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use super::error::{ErrorClass, PullError};
 use super::manifest::{DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, OCI_MANIFEST};
 use super::reference::Reference;
 
+mod cause;
 mod challenge;
 mod http;
 mod manifest;
@@ -22,6 +24,7 @@ mod push;
 mod settings;
 mod trust;
 
+use self::cause::{causes, innermost};
 pub(crate) use self::http::Access;
 use self::http::{Fault, Http};
 pub use settings::RegistrySettings;
@@ -231,9 +234,10 @@ impl<'a> Registry<'a> {
     /// has another port for HTTP.
     fn has_no_tls(&self, fault: &Fault) -> bool {
         let Fault::Broken(e) = fault else { return false };
-        let (why, port) = (chain(e), self.reference.domain().rsplit(':').next());
-        let is_refused = why.contains("refused") && port.is_some_and(|port| port.parse::<u16>().is_ok());
-        e.is_connect() && !e.is_timeout() && !is_refused && !why.contains("dns error")
+        let port = self.reference.domain().rsplit(':').next();
+        let is_closed = causes::<io::Error>(e).any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused);
+        let is_refused = is_closed && port.is_some_and(|port| port.parse::<u16>().is_ok());
+        e.is_connect() && !e.is_timeout() && !is_refused && !e.is_dns()
     }
 
     fn go_plain(&self) -> Result<(), PullError> {
@@ -256,9 +260,6 @@ impl<'a> Registry<'a> {
                 None => PullError::Denied { name: self.reference.familiar_name() },
                 Some(auth) => PullError::Unauthorized { registry, username: auth.username.clone() },
             },
-            Fault::Status { status: StatusCode::NOT_FOUND, .. } if what.contains("manifest") => {
-                PullError::ManifestUnknown { reference: self.reference.familiar() }
-            }
             Fault::Status { status: StatusCode::TOO_MANY_REQUESTS, retry_after: Some(pause), .. } => {
                 too_many(&registry, *pause)
             }
@@ -268,21 +269,23 @@ impl<'a> Registry<'a> {
 
     fn unreached(&self, error: &reqwest::Error) -> PullError {
         let registry = self.reference.domain().to_owned();
-        let (all, why) = (chain(error), innermost(error));
-        if all.contains("dns error") {
+        if error.is_dns() {
             return PullError::Unresolved { registry };
         }
         if error.is_timeout() {
             return self.stalled("connect to it", self.settings.connect());
         }
-        let why = if why.contains("InvalidContentType") {
-            // The server does not use TLS.
-            "it uses HTTP, not HTTPS: if that is intended, start swarmd with --insecure-registry on every node".into()
-        } else if all.contains("certificate") {
-            let place = self.settings.certificates.join(&registry).join("ca.crt");
-            format!("{why}: put its CA certificate into {} on every node", place.display())
-        } else {
-            why
+        let why = innermost(error);
+        let why = match causes::<rustls::Error>(error).next() {
+            Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+                // The server does not use TLS.
+                "it uses HTTP, not HTTPS: if that is intended, start swarmd with --insecure-registry on every node".into()
+            }
+            Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented) => {
+                let place = self.settings.certificates.join(&registry).join("ca.crt");
+                format!("{why}: put its CA certificate into {} on every node", place.display())
+            }
+            _ => why,
         };
         PullError::Unreached { registry, why }
     }
@@ -378,9 +381,4 @@ fn classify(fault: &Fault) -> ErrorClass {
         Fault::Refused { .. } => false,
     };
     if temporary { ErrorClass::Temporary } else { ErrorClass::Fatal }
-}
-
-/// Returns the innermost cause of an error.
-fn innermost(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), innermost)
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use swarm_worker_executor::ExecError;
 use swarm_worker_executor::layer::{
     GetManifestsRequest, LayerChunk, LayerReader, LayerStore, LayerStream, Presence, ReadLayerRequest,
     StepResult,
 };
+use swarm_worker_executor::{ExecError, Missing};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -57,7 +57,8 @@ impl ImageStore {
             Some(None) => Ok(None),
             Some(Some(parts)) if parts.top == *top => Ok(Some(parts.documents.clone())),
             Some(Some(_)) | None => {
-                Err(fatal(format!("No such image: {} with digest {top}", name.familiar())))
+                let text = format!("No such image: {} with digest {top}", name.familiar());
+                Err(ExecError::Missing(Missing::Image, text))
             }
         }
     }

@@ -6,16 +6,13 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::bundle::Bundle;
 use crate::config::{ContainerConfig, UserNamespace};
-use crate::exec::reason;
 use crate::mounts;
 use crate::record::StartFailure;
 use crate::rootfs::{self, Changes};
 
 /// Makes the container's file system the root of this process.
 pub(crate) fn enter(bundle: &Bundle, mut config: ContainerConfig) -> Result<(), StartFailure> {
-    let step = |what: &str, done: io::Result<()>| {
-        done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
-    };
+    let step = |what: &str, done: io::Result<()>| done.map_err(|e| StartFailure::of(what, &e));
     step("create a mount namespace", unshare(CloneFlags::CLONE_NEWNS).map_err(Into::into))?;
     // The kernel refuses the work directory of an overlay that was mounted with `volatile`.
     step("empty the scratch directory", bundle.clear_work())?;

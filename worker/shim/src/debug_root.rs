@@ -10,7 +10,6 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::bundle::Bundle;
 use crate::config::{ContainerConfig, SecurityLabels};
-use crate::exec::reason;
 use crate::id_mapping::IdMapping;
 use crate::record::StartFailure;
 use crate::{kernel_files, mask, root, rootfs};
@@ -27,7 +26,7 @@ pub(crate) fn enter(
     mapping: Option<&IdMapping>,
     security: &SecurityLabels,
 ) -> Result<(), StartFailure> {
-    let fail = |what: &str, e: io::Error| StartFailure::setup(format!("{what}: {}", reason(&e)));
+    let fail = |what: &str, e: io::Error| StartFailure::of(what, &e);
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS).map_err(|e| fail("create a mount namespace", e.into()))?;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)

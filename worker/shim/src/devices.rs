@@ -9,7 +9,6 @@ use nix::sys::stat::{Mode, SFlag, major, minor, mknod};
 use nix::unistd::{Gid, Uid};
 
 use crate::config::{ContainerConfig, Device, DeviceKind, DeviceNode};
-use crate::exec::reason;
 use crate::record::StartFailure;
 use crate::user::User;
 
@@ -48,7 +47,7 @@ impl From<&DeviceNode> for Node {
 ///
 /// # Errors
 /// A path does not exist on the host, or is not a device.
-pub fn named(config: &ContainerConfig) -> Result<Vec<Node>, String> {
+pub fn named(config: &ContainerConfig) -> Result<Vec<Node>, StartFailure> {
     let mut nodes = find(&config.devices)?;
     nodes.retain(|node| !config.device_nodes.iter().any(|by_number| by_number.path == node.target));
     nodes.extend(config.device_nodes.iter().map(Node::from));
@@ -57,12 +56,11 @@ pub fn named(config: &ContainerConfig) -> Result<Vec<Node>, String> {
 
 /// Returns the devices of a configuration; a privileged container gets all devices of the host.
 pub(crate) fn of(config: &ContainerConfig) -> Result<Vec<Node>, StartFailure> {
-    let mut nodes = named(config).map_err(StartFailure::setup)?;
+    let mut nodes = named(config)?;
     if config.privileged {
         let mut all = Vec::new();
         let everything = Device { source: "/dev".into(), target: "/dev".into(), access: "rwm".into() };
-        below(&everything, &mut all)
-            .map_err(|e| StartFailure::setup(format!("list /dev: {}", reason(&e))))?;
+        below(&everything, &mut all).map_err(|e| StartFailure::of("list /dev", &e))?;
         all.retain(|node| !nodes.iter().any(|wanted| wanted.target == node.target));
         nodes.extend(all);
     }
@@ -73,16 +71,17 @@ pub(crate) fn of(config: &ContainerConfig) -> Result<Vec<Node>, StartFailure> {
 ///
 /// # Errors
 /// A path does not exist, or is not a device.
-pub fn find(devices: &[Device]) -> Result<Vec<Node>, String> {
+pub fn find(devices: &[Device]) -> Result<Vec<Node>, StartFailure> {
     let mut nodes = Vec::new();
     for device in devices {
         let source = device.source.display();
-        let fail = |e: io::Error| format!("open device {source} of the host: {}", reason(&e));
+        let fail = |e: io::Error| StartFailure::of(format!("open device {source} of the host"), &e);
         let meta = fs::metadata(&device.source).map_err(fail)?;
         if meta.is_dir() {
             below(device, &mut nodes).map_err(fail)?;
         } else {
-            let found = node(device, &meta).ok_or_else(|| format!("{source} on the host is not a device"))?;
+            let found = node(device, &meta)
+                .ok_or_else(|| StartFailure::setup(format!("{source} on the host is not a device")))?;
             nodes.push(found);
         }
     }
@@ -124,8 +123,7 @@ fn below(folder: &Device, nodes: &mut Vec<Node>) -> io::Result<()> {
 /// Creates the device files. `/dev` is the container's own at this point.
 pub(crate) fn make(nodes: &[Node]) -> Result<(), StartFailure> {
     nodes.iter().try_for_each(|node| {
-        let fail =
-            |e| StartFailure::setup(format!("create device {}: {}", node.target.display(), reason(&e)));
+        let fail = |e| StartFailure::of(format!("create device {}", node.target.display()), &e);
         put(node).map_err(fail)
     })
 }
@@ -160,7 +158,7 @@ pub(crate) fn give_to_user(nodes: &[DeviceNode], user: &User) -> Result<(), Star
         match std::os::unix::fs::lchown(&node.path, uid, gid) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
                 let at = node.path.display();
-                Err(StartFailure::setup(format!("give device {at} to the user: {}", reason(&e))))
+                Err(StartFailure::of(format!("give device {at} to the user"), &e))
             }
             _ => Ok(()),
         }
@@ -185,7 +183,7 @@ mod tests {
 
     #[test]
     fn what_is_no_device_is_refused() {
-        assert!(find(&[device("/dev/no-such")]).unwrap_err().contains("/dev/no-such"));
-        assert!(find(&[device("/etc/hostname")]).unwrap_err().contains("is not a device"));
+        assert!(find(&[device("/dev/no-such")]).unwrap_err().message.contains("/dev/no-such"));
+        assert!(find(&[device("/etc/hostname")]).unwrap_err().message.contains("is not a device"));
     }
 }

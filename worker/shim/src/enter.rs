@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::bundle::Bundle;
 use crate::capability::{COUNT, Set};
 use crate::config::ContainerConfig;
-use crate::exec::{self, reason};
+use crate::exec;
 use crate::files::{self, FileWork};
 use crate::id_mapping::{self, IdMapping};
 use crate::kernel_files::open_null;
@@ -78,7 +78,7 @@ pub fn main(bundle: &Path) -> ExitCode {
 }
 
 fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
-    let fail = |what: &str, e: &io::Error| StartFailure::setup(format!("{what}: {}", reason(e)));
+    let fail = |what: &str, e: &io::Error| StartFailure::of(what, e);
     let gone = || StartFailure::setup("the container is not running");
     let config: ContainerConfig = record::read(&bundle.config())
         .map_err(|e| fail("read the container's settings", &e))?
@@ -151,7 +151,7 @@ fn until_started(pipe: OwnedFd) -> Result<i32, StartFailure> {
     let mut told = Vec::new();
     File::from(pipe)
         .read_to_end(&mut told)
-        .map_err(|e| StartFailure::setup(format!("wait for the program to start: {}", reason(&e))))?;
+        .map_err(|e| StartFailure::of("wait for the program to start", &e))?;
     match serde_json::from_slice(&told) {
         Ok(failure) => Err(failure),
         Err(_) => Ok(0),
@@ -222,7 +222,7 @@ fn become_program(
     match prepare(&config, request, terminal, output, mapping) {
         Ok((path, env)) => match request.ends_whole.then(reaper::split).transpose() {
             Ok(_) => exec::become_program(&path, &request.args, &env),
-            Err(e) => StartFailure::setup(format!("start a process: {}", reason(&e))),
+            Err(e) => StartFailure::of("start a process", &e),
         },
         Err(failure) => failure,
     }
@@ -235,9 +235,7 @@ fn prepare(
     output: Option<&File>,
     mapping: Option<IdMapping>,
 ) -> Result<(String, Vec<String>), StartFailure> {
-    let step = |what: &str, done: io::Result<()>| {
-        done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
-    };
+    let step = |what: &str, done: io::Result<()>| done.map_err(|e| StartFailure::of(what, &e));
     step("begin a session", nix::unistd::setsid().map(drop).map_err(Into::into))?;
     if let Some(terminal) = terminal {
         step("take the terminal", terminal.take())?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use crate::executable;
-use crate::record::StartFailure;
+use crate::record::{Cause, StartFailure};
 
 /// Default search path, as in Docker.
 pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -36,10 +36,12 @@ pub(crate) fn find(program: &str, env: &[String]) -> Result<String, StartFailure
     if program.contains('/') {
         return match usable(Path::new(program)) {
             Ok(()) => Ok(program.to_owned()),
-            Err(e) if is_missing(&e) => {
-                Err(failure(127, format!("exec: \"{program}\": stat {program}: {}", describe(&e))))
-            }
-            Err(e) => Err(failure(126, format!("exec: \"{program}\": {}", describe(&e)))),
+            Err(e) if is_missing(&e) => Err(failure(
+                127,
+                Cause::of(&e),
+                format!("exec: \"{program}\": stat {program}: {}", describe(&e)),
+            )),
+            Err(e) => Err(failure(126, Cause::of(&e), format!("exec: \"{program}\": {}", describe(&e)))),
         };
     }
     let mut denied = false;
@@ -52,19 +54,19 @@ pub(crate) fn find(program: &str, env: &[String]) -> Result<String, StartFailure
         }
     }
     Err(if denied && !program.is_empty() {
-        failure(126, format!("exec: \"{program}\": permission denied"))
+        failure(126, Cause::NotPermitted, format!("exec: \"{program}\": permission denied"))
     } else {
-        failure(127, format!("exec: \"{program}\": executable file not found in $PATH"))
+        failure(127, Cause::NotFound, format!("exec: \"{program}\": executable file not found in $PATH"))
     })
 }
 
 fn usable(path: &Path) -> io::Result<()> {
     let meta = std::fs::metadata(path)?;
     if meta.is_dir() {
-        return Err(io::ErrorKind::IsADirectory.into());
+        return Err(io::Error::from_raw_os_error(libc::EISDIR));
     }
     if meta.permissions().mode() & 0o111 == 0 {
-        return Err(io::ErrorKind::PermissionDenied.into());
+        return Err(io::Error::from_raw_os_error(libc::EACCES));
     }
     Ok(())
 }
@@ -92,8 +94,8 @@ pub(crate) fn reason(e: &io::Error) -> String {
     text.to_lowercase()
 }
 
-fn failure(code: i32, message: String) -> StartFailure {
-    StartFailure { code, message, failed_at_ms: 0 }
+fn failure(code: i32, cause: Cause, message: String) -> StartFailure {
+    StartFailure { code, message, cause, failed_at_ms: 0 }
 }
 
 /// Executes the program. Returns only if that fails.
@@ -105,16 +107,24 @@ pub(crate) fn become_program(path: &str, args: &[String], env: &[String]) -> Sta
         env.iter().map(c).collect::<Result<Vec<_>, _>>(),
     );
     let (Ok(path_c), Ok(args_c), Ok(env_c)) = strings else {
-        return failure(125, "arguments and environment must not contain a zero byte".to_owned());
+        return failure(
+            125,
+            Cause::Other,
+            "arguments and environment must not contain a zero byte".to_owned(),
+        );
     };
     if executable::is_for_env_with_carriage_return(path) {
-        return failure(127, format!("exec {path}: no such file or directory: {}", executable::LINE_ENDS));
+        return failure(
+            127,
+            Cause::NotFound,
+            format!("exec {path}: no such file or directory: {}", executable::LINE_ENDS),
+        );
     }
     let Err(errno) = nix::unistd::execve(&path_c, &args_c, &env_c);
     let error = io::Error::from(errno);
     let code = if is_missing(&error) { 127 } else { 126 };
-    let cause = executable::explain(path, &error).map(|cause| format!(": {cause}")).unwrap_or_default();
-    failure(code, format!("exec {path}: {}{cause}", reason(&error)))
+    let hint = executable::explain(path, &error).map(|hint| format!(": {hint}")).unwrap_or_default();
+    failure(code, Cause::of(&error), format!("exec {path}: {}{hint}", reason(&error)))
 }
 
 #[cfg(test)]

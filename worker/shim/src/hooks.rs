@@ -20,7 +20,7 @@ use swarm_sys::process::pidfd_open;
 
 use crate::bundle::Bundle;
 use crate::config::{ContainerConfig, Hook, Stage};
-use crate::exec::{DEFAULT_PATH, reason};
+use crate::exec::DEFAULT_PATH;
 use crate::host_root::HostRoot;
 use crate::record::StartFailure;
 use crate::sys;
@@ -107,7 +107,7 @@ impl Turn {
     fn pass(mut self) -> Result<(), StartFailure> {
         let mut turn = [0];
         let passed = self.0.write_all(&turn).and_then(|()| self.0.read_exact(&mut turn));
-        passed.map_err(|e| StartFailure::setup(format!("wait for hooks: {}", reason(&e))))
+        passed.map_err(|e| StartFailure::of("wait for hooks", &e))
     }
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn open_host(config: &ContainerConfig) -> Result<Option<HostRoot>, St
     let needs_host =
         |hook: &Hook| matches!(hook.stage, Stage::Prestart | Stage::CreateRuntime | Stage::CreateContainer);
     let host = config.hooks.iter().any(needs_host).then(HostRoot::open).transpose();
-    host.map_err(|e| StartFailure::setup(format!("open the host's root for hooks: {}", reason(&e))))
+    host.map_err(|e| StartFailure::of("open the host's root for hooks", &e))
 }
 
 /// Runs the hooks that change the container's files before its program starts. Called by the first process, when all
@@ -150,7 +150,7 @@ pub(crate) fn stopped(bundle: &Bundle, hooks: &[Hook]) {
     let id = bundle.dir().file_name().unwrap_or_default().to_string_lossy();
     let state = State { id: &id, status: "stopped", pid: 0, bundle: bundle.oci() };
     for hook in hooks.iter().filter(|hook| hook.stage == Stage::Poststop) {
-        if let Err(why) = run(hook, &state) {
+        if let Err(StartFailure { message: why, .. }) = run(hook, &state) {
             eprintln!("{why}");
         }
     }
@@ -163,13 +163,13 @@ fn own_state<'a>(bundle: &Bundle, config: &'a ContainerConfig, status: &'static 
 
 fn run_all(config: &ContainerConfig, stage: Stage, state: &State<'_>) -> Result<(), StartFailure> {
     let mut hooks = config.hooks.iter().filter(|hook| hook.stage == stage);
-    hooks.try_for_each(|hook| run(hook, state)).map_err(StartFailure::setup)
+    hooks.try_for_each(|hook| run(hook, state))
 }
 
 /// Runs one hook until it ends.
-fn run(hook: &Hook, state: &State<'_>) -> Result<(), String> {
+fn run(hook: &Hook, state: &State<'_>) -> Result<(), StartFailure> {
     let name = format!("{} hook {}", hook.stage.as_str(), hook.path.display());
-    let fail = |e: io::Error| format!("{name}: {}", reason(&e));
+    let fail = |e: io::Error| StartFailure::of(&name, &e);
     let output = memfd_create(c"hook", MFdFlags::MFD_CLOEXEC).map(File::from).map_err(|e| fail(e.into()))?;
     let child = spawn(hook, state, &output).map_err(fail)?;
     match wait(child, hook.timeout_s).map_err(fail)? {
@@ -179,11 +179,11 @@ fn run(hook: &Hook, state: &State<'_>) -> Result<(), String> {
                 (Some(code), _) => format!("exit code {code}"),
                 (None, signal) => format!("killed by signal {}", signal.unwrap_or_default()),
             };
-            Err(format!("{name}: {how}{}", last_words(output)))
+            Err(StartFailure::setup(format!("{name}: {how}{}", last_words(output))))
         }
         None => {
             let limit = hook.timeout_s.unwrap_or_default();
-            Err(format!("{name}: timed out after {limit} s{}", last_words(output)))
+            Err(StartFailure::setup(format!("{name}: timed out after {limit} s{}", last_words(output))))
         }
     }
 }
@@ -252,6 +252,7 @@ mod tests {
 
     fn result(script: &str, timeout_s: Option<u64>) -> Result<(), String> {
         run(&hook(script, timeout_s), &State { id: "a", status: "stopped", pid: 7, bundle: "/b".into() })
+            .map_err(|failure| failure.message)
     }
 
     #[test]
@@ -268,7 +269,7 @@ mod tests {
         assert_eq!(result("kill -9 $$", None).unwrap_err(), "poststop hook /bin/sh: killed by signal 9");
         let missing = Hook { path: "/no/hook".into(), ..hook("", None) };
         let failed = run(&missing, &State { id: "a", status: "stopped", pid: 0, bundle: "/b".into() });
-        assert_eq!(failed.unwrap_err(), "poststop hook /no/hook: no such file or directory");
+        assert_eq!(failed.unwrap_err().message, "poststop hook /no/hook: no such file or directory");
     }
 
     #[test]

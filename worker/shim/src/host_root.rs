@@ -10,7 +10,6 @@ use std::path::Path;
 use nix::mount::MsFlags;
 
 use crate::bundle::Bundle;
-use crate::exec::reason;
 use crate::record::StartFailure;
 use crate::{root, rootfs, sys};
 
@@ -31,7 +30,7 @@ impl HostRoot {
         bundle: &Bundle,
         work: impl FnOnce() -> Result<(), StartFailure>,
     ) -> Result<(), StartFailure> {
-        let fail = |e: io::Error| StartFailure::setup(format!("change the root for hooks: {}", reason(&e)));
+        let fail = |e: io::Error| StartFailure::of("change the root for hooks", &e);
         self.enter(&bundle.rootfs()).map_err(fail)?;
         work()?;
         rootfs::change_into(&bundle.rootfs()).map_err(fail)

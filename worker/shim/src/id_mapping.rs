@@ -27,7 +27,7 @@ use crate::bundle::Bundle;
 use crate::config::{ContainerConfig, FileMount, IdMap, IdRange, Mount, Network, UserNamespace};
 use crate::exec::reason;
 use crate::mounts::Prepared;
-use crate::record::{self, Durability, Process, StartFailure};
+use crate::record::{self, Cause, Durability, Process, StartFailure};
 use crate::user::User;
 use crate::{sys, user_namespace};
 
@@ -66,6 +66,7 @@ pub(crate) fn failure_of(config: &ContainerConfig, what: &str, error: &io::Error
         true => ruled_out(format!("with one, the node cannot {message}")),
         false => StartFailure::setup(message),
     }
+    .because(Cause::of(error))
 }
 
 fn unmapped(what: &str, id: u32) -> StartFailure {
@@ -79,7 +80,7 @@ fn unmapped(what: &str, id: u32) -> StartFailure {
 }
 
 fn step(what: &str, done: io::Result<()>) -> Done {
-    done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
+    done.map_err(|e| StartFailure::of(what, &e))
 }
 
 /// Open user namespace of a container.
@@ -98,7 +99,7 @@ impl IdMapping {
         // `ENOSPC` stands for `user.max_user_namespaces`, with which hosts turn them off.
         let failed = |e: io::Error| match is_refusal(&e) || e.raw_os_error() == Some(libc::ENOSPC) {
             true => ruled_out(format!("the node cannot create one: {}", reason(&e))),
-            false => StartFailure::setup(format!("open the user namespace: {}", reason(&e))),
+            false => StartFailure::of("open the user namespace", &e),
         };
         let namespace = match (&config.network, config.isolation.pid_of.or(config.isolation.ipc_of)) {
             (Network::Host, _) => return Err(ruled_out("it uses the host's network".into())),
@@ -258,6 +259,7 @@ pub(crate) fn with_remedy(failure: StartFailure) -> StartFailure {
         "run the program in the container's user namespace: {}: create the container with --userns=host",
         failure.message
     ))
+    .because(failure.cause)
 }
 
 /// Keeps a failure that the content of the image has caused from costing the container its user namespace.
@@ -286,10 +288,10 @@ pub(crate) fn fall_back(bundle: &Bundle, failure: StartFailure) -> Done {
     let read = || -> io::Result<ContainerConfig> {
         record::read(&bundle.config())?.ok_or_else(|| io::ErrorKind::NotFound.into())
     };
-    let mut config =
-        read().map_err(|e| StartFailure::setup(format!("read the container's settings: {}", reason(&e))))?;
+    let mut config = read().map_err(|e| StartFailure::of("read the container's settings", &e))?;
     if config.requires_user_namespace {
-        return Err(StartFailure::setup(swarm_types::container::user_namespace::refusal(&failure.message)));
+        let message = swarm_types::container::user_namespace::refusal(&failure.message);
+        return Err(StartFailure { code: 125, message, ..failure });
     }
     let reset = || -> io::Result<()> {
         if let Some(ids) = config.id_map() {

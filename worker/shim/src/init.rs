@@ -74,7 +74,7 @@ pub(crate) fn run(
                 pid1::run(program)
             }
             Ok(Some(None) | None) => exec::become_program(&path, &config.args, &env),
-            Err(e) => StartFailure::setup(format!("start the container's init: {}", reason(&e))),
+            Err(e) => StartFailure::of("start the container's init", &e),
         },
         Err(failure) => failure,
     };
@@ -96,9 +96,7 @@ fn prepare(
     mapping: Option<IdMapping>,
 ) -> Result<Program, StartFailure> {
     sys::reset_signals();
-    let step = |what: &str, done: io::Result<()>| {
-        done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
-    };
+    let step = |what: &str, done: io::Result<()>| done.map_err(|e| StartFailure::of(what, &e));
     step("watch the supervisor", sys::prctl(libc::PR_SET_PDEATHSIG, KILL))?;
     leave_if_orphaned(orphaned);
     // Containers that share the host's pid namespace must not read this process's memory or open files.
@@ -192,7 +190,7 @@ fn enter_root(
     kernel_files::cgroup_views(&config.cgroup.views, config.privileged)?;
     crate::security_label::label_message_queues(config)?;
     let terminal = config.tty.then(open_terminal).transpose();
-    let terminal = terminal.map_err(|e| StartFailure::setup(format!("make a terminal: {}", reason(&e))))?;
+    let terminal = terminal.map_err(|e| StartFailure::of("make a terminal", &e))?;
     mounts::attach(binds)?;
     Ok((null, terminal))
 }
@@ -216,9 +214,7 @@ fn make_working_directory(cwd: &str) -> Result<(), StartFailure> {
         return Err(StartFailure::setup(format!("working directory must be an absolute path: {cwd}")));
     }
     let found = root::find(Path::new(cwd)).or_else(|_| root::make(Path::new(cwd), true));
-    found
-        .map(drop)
-        .map_err(|e| StartFailure::setup(format!("create working directory {cwd}: {}", reason(&e))))
+    found.map(drop).map_err(|e| StartFailure::of(format!("create working directory {cwd}"), &e))
 }
 
 /// Initial rows and columns of a terminal.
@@ -260,7 +256,7 @@ fn redirect(
         }
         Ok(())
     };
-    connect().map_err(|e| StartFailure::setup(format!("connect the output: {}", reason(&e))))
+    connect().map_err(|e| StartFailure::of("connect the output", &e))
 }
 
 /// Ends this process if the supervisor has ended. The kernel signals a parent's end only if it happens after
@@ -290,9 +286,7 @@ fn limit_open_files() -> nix::Result<()> {
 
 pub(crate) fn set_rlimits(rlimits: &[Rlimit]) -> Result<(), StartFailure> {
     if !rlimits.iter().any(|limit| limit.name == "nofile") {
-        limit_open_files().map_err(|e| {
-            StartFailure::setup(format!("limit the number of open files: {}", reason(&e.into())))
-        })?;
+        limit_open_files().map_err(|e| StartFailure::of("limit the number of open files", &e.into()))?;
     }
     for limit in rlimits {
         let resource = rlimit_resource(&limit.name)

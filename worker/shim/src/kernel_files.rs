@@ -14,14 +14,13 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::cgroup::View;
 use crate::config::SecurityLabels;
-use crate::exec::reason;
 use crate::mask::make_read_only;
 use crate::record::StartFailure;
 
 type Done = Result<(), StartFailure>;
 
 fn fail(what: impl Into<String>, e: &io::Error) -> StartFailure {
-    StartFailure::setup(format!("{}: {}", what.into(), reason(e)))
+    StartFailure::of(what.into(), e)
 }
 
 fn put(source: &str, at: &str, fstype: &str, flags: MsFlags, options: &str) -> Done {

@@ -16,7 +16,7 @@ use crate::record::boot;
 pub(crate) use watch::{Watch, check};
 
 /// Beginning of the error in the exit of a container that was killed for its lease.
-pub const ENDED: &str = "its lease has ended";
+const ENDED: &str = "its lease has ended";
 
 /// Lease of a container. A greater one replaces a lesser one, so no answer shortens a lease or revives a refused one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,7 +11,6 @@ use std::path::Path;
 
 use nix::mount::MsFlags;
 
-use crate::exec::reason;
 use crate::kernel_files::{PLAIN, mount_tmpfs};
 use crate::record::StartFailure;
 use crate::{root, sys};
@@ -19,7 +18,7 @@ use crate::{root, sys};
 type Done = Result<(), StartFailure>;
 
 fn fail(what: impl std::fmt::Display, e: &io::Error) -> StartFailure {
-    StartFailure::setup(format!("{what}: {}", reason(e)))
+    StartFailure::of(what, e)
 }
 
 /// Masks `paths`: directories become empty, files are covered by the null device. Missing paths are skipped.

@@ -10,7 +10,6 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::MsFlags;
 
 use crate::config::{ContainerConfig, Mount, Propagation};
-use crate::exec::reason;
 use crate::fill::Filler;
 use crate::kernel_files::{PLAIN, mount_tmpfs};
 use crate::mount::flag;
@@ -53,7 +52,7 @@ struct Fillable {
 }
 
 fn fail(what: impl Into<String>, e: &io::Error) -> StartFailure {
-    StartFailure::setup(format!("{}: {}", what.into(), reason(e)))
+    StartFailure::of(what.into(), e)
 }
 
 /// Opens the sources of all mounts. Returns the mounts in the order in which they have to be attached.

@@ -8,7 +8,6 @@ use std::path::Path;
 use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::config::{ContainerConfig, Network};
-use crate::exec::reason;
 use crate::record::{Process, StartFailure};
 use crate::{root, sys};
 
@@ -16,7 +15,7 @@ use crate::{root, sys};
 const SHARED_MEMORY: &str = "/dev/shm";
 
 fn step<T>(what: &str, done: io::Result<T>) -> Result<T, StartFailure> {
-    done.map_err(|e| StartFailure::setup(format!("{what}: {}", reason(&e))))
+    done.map_err(|e| StartFailure::of(what, &e))
 }
 
 /// Returns the namespaces in which the first process is created.

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 
 use crate::config::{ContainerConfig, Network};
-use crate::exec::reason;
 use crate::record::StartFailure;
 
 /// Docker's defaults: users other than root may listen on all ports and send ICMP echo requests (`ping`).
@@ -31,7 +30,7 @@ pub(crate) fn apply(config: &ContainerConfig) -> Result<(), StartFailure> {
 /// kernel would kill the container's main process in their place.
 pub(crate) fn set_oom_score(config: &ContainerConfig) -> Result<(), StartFailure> {
     write(Path::new("/proc/self/oom_score_adj"), &config.oom_score_adj.to_string())
-        .map_err(|e| StartFailure::setup(format!("set oom_score_adj: {}", reason(&e))))
+        .map_err(|e| StartFailure::of("set oom_score_adj", &e))
 }
 
 /// Writes Docker's defaults, then the sysctls of the configuration.
@@ -46,7 +45,7 @@ fn sysctls(config: &ContainerConfig) -> Result<(), StartFailure> {
         let fail = |why: &str| StartFailure::setup(format!("set sysctl {name}: {why}"));
         let path = path(name).ok_or_else(|| fail("no such setting"))?;
         check(&path, config).map_err(fail)?;
-        write(&path, value).map_err(|e| fail(&reason(&e)))
+        write(&path, value).map_err(|e| StartFailure::of(format!("set sysctl {name}"), &e))
     })
 }
 

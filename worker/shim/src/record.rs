@@ -2,12 +2,15 @@
 //!
 //! Each is replaced atomically, so a reader gets the complete old or new content.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_sys::file;
+
+use crate::exec::reason;
 pub use swarm_sys::file::Durability;
 use swarm_sys::process::{Stat, boot_id};
 
@@ -67,6 +70,40 @@ pub struct Started {
     pub started_at_ms: u64,
 }
 
+/// Reason why a container did not start, or did not end by itself. The message beside it is for users, and may change.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// The record is from a release up to 0.5.0, which stored only the message.
+    #[default]
+    Unrecorded,
+    /// No reason, or one on which nothing depends.
+    Other,
+    /// The program, or another file that the start needs, does not exist.
+    NotFound,
+    /// Such a file has the wrong permissions, or is a directory.
+    NotPermitted,
+    /// The container may no longer write to a volume with a standby copy.
+    LeaseEnded,
+    /// The supervisor was killed.
+    SupervisorLost,
+    /// The daemon stopped the container because the host was shutting down.
+    HostShutDown,
+    /// The container ended with its node, without being stopped first.
+    NodeStopped,
+}
+
+impl Cause {
+    /// Returns the cause for the error of a system call.
+    pub(crate) fn of(error: &io::Error) -> Cause {
+        match error.raw_os_error() {
+            Some(libc::ENOENT) => Cause::NotFound,
+            Some(libc::EACCES | libc::EISDIR) => Cause::NotPermitted,
+            _ => Cause::Other,
+        }
+    }
+}
+
 /// Record of a container that never ran.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct StartFailure {
@@ -74,6 +111,9 @@ pub struct StartFailure {
     pub code: i32,
     /// Failed step and its cause.
     pub message: String,
+    /// Kind of the failure.
+    #[serde(default)]
+    pub cause: Cause,
     /// Time of the failure in milliseconds since 1970.
     #[serde(default)]
     pub failed_at_ms: u64,
@@ -82,7 +122,16 @@ pub struct StartFailure {
 impl StartFailure {
     /// Creates the record for a failure in the setup of the container.
     pub fn setup(message: impl Into<String>) -> Self {
-        Self { code: 125, message: message.into(), failed_at_ms: 0 }
+        Self { code: 125, message: message.into(), cause: Cause::Other, failed_at_ms: 0 }
+    }
+
+    /// Same as [`StartFailure::setup`], for a step that has failed with the error of a system call.
+    pub(crate) fn of(step: impl Display, error: &io::Error) -> Self {
+        Self::setup(format!("{step}: {}", reason(error))).because(Cause::of(error))
+    }
+
+    pub(crate) fn because(self, cause: Cause) -> Self {
+        Self { cause, ..self }
     }
 }
 
@@ -99,6 +148,9 @@ pub struct Exit {
     pub finished_at_ms: u64,
     /// Reason if the program did not end by itself: it never started, its supervisor was lost, or its lease has ended.
     pub error: Option<String>,
+    /// Kind of `error`.
+    #[serde(default)]
+    pub cause: Cause,
 }
 
 /// Replaces a record atomically.
@@ -146,8 +198,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("exit.json");
         assert_eq!(read::<Exit>(&path).expect("readable"), None);
-        let exit =
-            Exit { code: 3, signal: None, oom_killed: false, finished_at_ms: 9, error: Some("x".into()) };
+        let exit = Exit {
+            code: 3,
+            signal: None,
+            oom_killed: false,
+            finished_at_ms: 9,
+            error: Some("x".into()),
+            cause: Cause::Other,
+        };
         write(&path, &exit, Durability::Synced).expect("written");
         assert_eq!(read::<Exit>(&path).expect("readable"), Some(exit));
         std::fs::write(&path, b"{\"code\":").expect("torn");

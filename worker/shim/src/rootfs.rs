@@ -13,7 +13,6 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::bundle::Bundle;
 use crate::config::ContainerConfig;
-use crate::exec::reason;
 use crate::record::StartFailure;
 use crate::{id_mapping, sys};
 
@@ -79,7 +78,7 @@ fn with_quota(mount_root: impl FnOnce() -> nix::Result<()> + Send) -> nix::Resul
 }
 
 fn fail(what: &str, e: io::Error) -> StartFailure {
-    StartFailure::setup(format!("{what}: {}", reason(&e)))
+    StartFailure::of(what, &e)
 }
 
 /// Returns the overlay's options. If these contain relative paths, also changes the working directory accordingly.

@@ -11,7 +11,6 @@ use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use swarm_types::container::security_label::{DEFAULT_PROFILE, UNCONFINED};
 
 use crate::config::ContainerConfig;
-use crate::exec::reason;
 use crate::record::StartFailure;
 
 /// Applies profile and label. Must follow the last mount, which a profile may forbid, and precede the system call filter.
@@ -20,24 +19,24 @@ pub(crate) fn apply(config: &ContainerConfig) -> Result<(), StartFailure> {
         (config.security.apparmor_profile.as_str(), config.security.process_label.as_str());
     if !profile.is_empty() && profile != UNCONFINED {
         change_profile(profile, config.init).map_err(|e| {
-            let why = match e.kind() {
-                io::ErrorKind::NotFound => {
-                    "it is not loaded on this node: load it with `apparmor_parser -r FILE`".to_owned()
-                }
-                _ => reason(&e),
-            };
-            StartFailure::setup(format!("apply the AppArmor profile {profile}: {why}"))
+            let step = format!("apply the AppArmor profile {profile}");
+            match e.kind() {
+                io::ErrorKind::NotFound => StartFailure::setup(format!(
+                    "{step}: it is not loaded on this node: load it with `apparmor_parser -r FILE`"
+                )),
+                _ => StartFailure::of(step, &e),
+            }
         })?;
     }
     if !label.is_empty() {
         write_attribute("exec", label).map_err(|e| {
-            let why = match e.kind() {
-                io::ErrorKind::InvalidInput => {
-                    "the policy of this node does not have it: correct --security-opt label".to_owned()
-                }
-                _ => reason(&e),
-            };
-            StartFailure::setup(format!("apply the SELinux label {label}: {why}"))
+            let step = format!("apply the SELinux label {label}");
+            match e.kind() {
+                io::ErrorKind::InvalidInput => StartFailure::setup(format!(
+                    "{step}: the policy of this node does not have it: correct --security-opt label"
+                )),
+                _ => StartFailure::of(step, &e),
+            }
         })?;
     }
     Ok(())
@@ -75,5 +74,5 @@ pub(crate) fn label_message_queues(config: &ContainerConfig) -> Result<(), Start
         return Ok(());
     }
     xattr::set("/dev/mqueue", "security.selinux", label.as_bytes())
-        .map_err(|e| StartFailure::setup(format!("label /dev/mqueue: {}", reason(&e))))
+        .map_err(|e| StartFailure::of("label /dev/mqueue", &e))
 }

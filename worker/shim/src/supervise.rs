@@ -26,7 +26,7 @@ use crate::hooks::{self, Turn};
 use crate::id_mapping::{self, IdMapping};
 use crate::lease::{self, Lease, Watch};
 use crate::log::{Cutter, Stream, Writer};
-use crate::record::{self, Durability, Exit, Process, StartFailure, Started};
+use crate::record::{self, Cause, Durability, Exit, Process, StartFailure, Started};
 use crate::{init, namespace, sys};
 
 /// Entry point of `swarmd-shim`. Standard input is the locked lock file, and standard output the pipe on
@@ -320,7 +320,8 @@ impl Running {
         let oom_killed = self.cgroup.oom_killed();
         clean(&self.cgroup);
         hooks::stopped(bundle, &self.hooks);
-        let exit = Exit { code, signal, oom_killed, finished_at_ms: clock::now_ms(), error };
+        let cause = if error.is_some() { Cause::LeaseEnded } else { Cause::Other };
+        let exit = Exit { code, signal, oom_killed, finished_at_ms: clock::now_ms(), error, cause };
         record::write_last(&bundle.exit(), &exit, self.durability)
     }
 }

@@ -1,7 +1,6 @@
 //! Files of new containers, which `docker cp` reads and changes before the first start.
 
 use swarm_types::id::TaskId;
-use swarm_worker_executor::ExecError;
 
 use super::{Refusal, Shared, lock};
 
@@ -12,9 +11,9 @@ impl Shared {
         let Some(task) = task else { return Ok(()) };
         let Err(error) = self.executor.make_files(&task).await else { return Ok(()) };
         self.remove(id).await?;
-        Err(match error {
-            ExecError::Temporary(why) => Refusal::Failed(why),
-            ExecError::Fatal(why) | ExecError::Missing(_, why) => Refusal::Invalid(why),
+        Err(match error.is_temporary() {
+            true => Refusal::Failed(error.to_string()),
+            false => Refusal::Invalid(error.to_string()),
         })
     }
 }

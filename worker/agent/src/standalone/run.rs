@@ -8,7 +8,7 @@ use swarm_types::id::TaskId;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Next;
-use swarm_worker_executor::{ExecError, Exit, Found, FoundState};
+use swarm_worker_executor::{ExecError, Exit, Found, FoundState, Missing};
 
 use super::{All, Container, Entry, REMEMBERED, Refusal, SETTLES, Shared, State, lock};
 
@@ -106,7 +106,7 @@ impl Shared {
                 }
                 Err(e) => {
                     (status.err, status.state, status.at) = (e.to_string(), TaskState::Failed, now);
-                    status.container.get_or_insert_default().exit_code = refusal_code(&e.to_string());
+                    status.container.get_or_insert_default().exit_code = refusal_code(e);
                 }
             }
         });
@@ -156,7 +156,7 @@ impl Shared {
                     match self.begin(id).await {
                         Ok(()) => self.end_of(id).await,
                         Err(e) => Exit {
-                            code: refusal_code(&e.to_string()),
+                            code: refusal_code(&e),
                             interrupted: Some(e.to_string()),
                             ..Exit::default()
                         },
@@ -185,13 +185,13 @@ impl Shared {
             };
             match waited {
                 Ok(exit) => return exit,
-                Err(ExecError::Temporary(why)) => {
-                    tracing::warn!(container.id = %id, error = why, "cannot wait for a container to exit, trying again");
+                Err(error) if error.is_temporary() => {
+                    tracing::warn!(container.id = %id, %error, "cannot wait for a container to exit, trying again");
                     tokio::time::sleep(RETRY).await;
                 }
                 // The container's files were removed by another program.
-                Err(ExecError::Fatal(why) | ExecError::Missing(_, why)) => {
-                    return Exit { code: 255, interrupted: Some(why), ..Exit::default() };
+                Err(error) => {
+                    return Exit { code: 255, interrupted: Some(error.to_string()), ..Exit::default() };
                 }
             }
         }
@@ -335,11 +335,10 @@ fn note(container: &mut Container, exit: &Exit, now: Timestamp) {
 
 /// Returns the exit code for a failed start, as in shells and Docker. 127: the program does not exist; 126:
 /// it cannot be run; 128: any other error.
-fn refusal_code(error: &str) -> i32 {
-    let has = |words: &[&str]| words.iter().any(|word| error.contains(word));
-    match () {
-        () if has(&["executable file not found", "no such file or directory"]) => 127,
-        () if has(&["permission denied", "is a directory"]) => 126,
-        () => 128,
+fn refusal_code(error: &ExecError) -> i32 {
+    match error {
+        ExecError::Missing(Missing::File | Missing::Device, _) => 127,
+        ExecError::NotPermitted(_) => 126,
+        _ => 128,
     }
 }

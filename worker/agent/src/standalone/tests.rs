@@ -7,7 +7,7 @@ use swarm_types::network::{AttachmentSpec, NetworkSpec};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Life;
-use swarm_worker_executor::ExecError;
+use swarm_worker_executor::{ExecError, Missing};
 
 use super::*;
 use crate::fake::{FakeExecutor, Script};
@@ -130,7 +130,7 @@ async fn the_next_daemon_finds_what_runs_and_starts_what_is_to_run() {
 #[tokio::test]
 async fn a_program_that_cannot_be_run_is_told_at_once() {
     let world = World::new();
-    let error = ExecError::Fatal("exec: \"no\": executable file not found in $PATH".into());
+    let error = ExecError::Missing(Missing::File, "exec: \"no\": executable file not found in $PATH".into());
     world.executor.script("bad", Script { start_error: Some(error), ..Script::default() });
     let daemon = world.daemon().await;
     let id = daemon.create(container("bad", "bad", Restart::Always, false)).await.unwrap();

@@ -1,5 +1,6 @@
 //! Requests manifests, and their digests, from a registry.
 
+use reqwest::StatusCode;
 use reqwest::header::ACCEPT;
 
 use super::http::Fault;
@@ -15,7 +16,17 @@ impl Registry<'_> {
         let path = format!("manifests/{}", named.map_or(tag, Digest::as_str));
         let what =
             format!("get manifest {}", digest.map_or_else(|| self.reference.familiar(), Digest::to_string));
-        let bytes = self.small(&what, &path).await?;
+        let bytes = match self.small(&what, &path).await {
+            Err(PullError::Registry { source, .. })
+                if matches!(
+                    source.downcast_ref(),
+                    Some(Fault::Status { status: StatusCode::NOT_FOUND, .. })
+                ) =>
+            {
+                return Err(PullError::ManifestUnknown { reference: self.reference.familiar() });
+            }
+            other => other?,
+        };
         let actual = Digest::of(&bytes);
         match named.filter(|named| **named != actual) {
             Some(wanted) => {

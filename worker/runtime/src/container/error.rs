@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use super::{Cause, StartFailure};
 use crate::cgroup::PrepareError;
 
 /// Failure to open the directory of the containers.
@@ -28,8 +29,8 @@ pub enum CreateError {
     #[error("container {0} already exists")]
     Exists(String),
     /// The container needs a device that the host does not have.
-    #[error("{0}")]
-    Device(String),
+    #[error("{}", .0.message)]
+    Device(StartFailure),
     #[error(transparent)]
     Groups(#[from] PrepareError),
     #[error("write bundle {}", path.display())]
@@ -57,7 +58,7 @@ pub enum StartError {
     SupervisorDied { id: String, last_words: String },
     /// Message and exit code as in Docker: 127 not found, 126 not executable, 125 for all other failures.
     #[error("{message}")]
-    Failed { code: i32, message: String },
+    Failed { code: i32, message: String, cause: Cause },
 }
 
 /// Failure to wait for the end of a container.

@@ -7,9 +7,10 @@ use swarm_worker_shim::config::Network;
 use swarm_worker_shim::{record, user_namespace};
 use tokio::time::{Instant, sleep};
 
+use super::Cause;
 use super::create::{CREATING, REMOVING};
 use super::remove::discard;
-use super::stop::{MOMENT, NODE_STOPPED, SUPERVISOR_LOST};
+use super::stop::MOMENT;
 use super::{Containers, State};
 
 /// Time to wait for a start in progress before it is reported as it is; it may hang on a file server.
@@ -40,7 +41,7 @@ impl Containers {
         let mut found = Vec::new();
         let ids = self.ids()?;
         let lives = |id: &String| matches!(self.state(id), Ok(Some(State::Running(_) | State::Starting)));
-        let why_lost = if ids.iter().any(lives) { SUPERVISOR_LOST } else { NODE_STOPPED };
+        let why_lost = if ids.iter().any(lives) { Cause::SupervisorLost } else { Cause::NodeStopped };
         for id in ids {
             match self.settled(&id, why_lost).await? {
                 // The files may be incomplete: they were not synced to the disk before the reboot.
@@ -72,7 +73,7 @@ impl Containers {
     }
 
     /// Returns the state of a container, after waiting for its start or cleaning up after its lost supervisor.
-    async fn settled(&self, id: &str, why_lost: &str) -> io::Result<Option<State>> {
+    async fn settled(&self, id: &str, why_lost: Cause) -> io::Result<Option<State>> {
         let until = Instant::now() + START_PATIENCE;
         loop {
             match self.state(id)? {

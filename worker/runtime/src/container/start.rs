@@ -44,7 +44,9 @@ impl Containers {
         reply.read_to_end(&mut text).await.map_err(supervisor)?;
         match serde_json::from_slice::<Result<Started, StartFailure>>(&text) {
             Ok(Ok(started)) => Ok(started),
-            Ok(Err(failure)) => Err(StartError::Failed { code: failure.code, message: failure.message }),
+            Ok(Err(StartFailure { code, message, cause, .. })) => {
+                Err(StartError::Failed { code, message, cause })
+            }
             Err(_) => Err(StartError::SupervisorDied { id: id.to_owned(), last_words: self.last_words(id) }),
         }
     }

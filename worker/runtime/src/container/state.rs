@@ -5,9 +5,9 @@ use std::io;
 
 use swarm_sys::file::if_exists;
 use swarm_worker_shim::bundle::Bundle;
-use swarm_worker_shim::record::{self, Exit, Process, StartFailure, Started};
+use swarm_worker_shim::record::{self, Cause, Exit, Process, StartFailure, Started};
 
-use super::HOST_SHUT_DOWN;
+use super::released;
 
 /// State of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,19 +54,23 @@ pub(super) fn started(bundle: &Bundle) -> Option<Started> {
 
 fn exit(bundle: &Bundle) -> io::Result<Option<Exit>> {
     if let Some(mut exit) = record::read::<Exit>(&bundle.exit())? {
-        if bundle.node_stops().exists() {
-            exit.error.get_or_insert_with(|| HOST_SHUT_DOWN.to_owned());
+        if exit.error.is_none() && bundle.node_stops().exists() {
+            exit.error = Some("host shut down".to_owned());
+            exit.cause = Cause::HostShutDown;
         }
-        return Ok(Some(exit));
+        return Ok(Some(released::with_cause(exit)));
     }
     let failure: Option<StartFailure> = record::read(&bundle.error())?;
-    Ok(failure.map(|f| Exit {
-        code: f.code,
-        signal: None,
-        oom_killed: false,
-        finished_at_ms: f.failed_at_ms,
-        error: Some(f.message),
-    }))
+    Ok(failure
+        .map(|f| Exit {
+            code: f.code,
+            signal: None,
+            oom_killed: false,
+            finished_at_ms: f.failed_at_ms,
+            error: Some(f.message),
+            cause: f.cause,
+        })
+        .map(released::with_cause))
 }
 
 fn is_held(lock: &File) -> io::Result<bool> {

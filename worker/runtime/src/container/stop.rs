@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_worker_shim::record::{self, Exit};
+use swarm_worker_shim::record::{self, Cause, Exit};
 use tokio::time::{sleep, timeout};
 
 use super::{Containers, SignalError, State, WaitError, process, state};
@@ -16,12 +16,6 @@ const MOMENTS: u32 = 1000;
 const START_PATIENCE: Duration = Duration::from_secs(10);
 /// Docker's exit code for a container whose real exit code is unknown.
 const UNKNOWN: i32 = 255;
-/// Error of a container whose supervisor was killed.
-pub(crate) const SUPERVISOR_LOST: &str = "supervisor lost";
-/// Error of a container that the daemon stopped because the host was shutting down.
-pub(crate) const HOST_SHUT_DOWN: &str = "host shut down";
-/// Error of a container that ended with its node, without being stopped first.
-pub(crate) const NODE_STOPPED: &str = "node stopped";
 
 impl Containers {
     /// Waits for the end of a container. Any number of callers may wait, and each may stop waiting at any time.
@@ -49,7 +43,7 @@ impl Containers {
                 None => return Ok(Err(WaitError::NotFound(id.to_owned()))),
                 Some(State::Created) => return Ok(Err(WaitError::NotStarted(id.to_owned()))),
                 Some(State::Exited(exit)) => return Ok(Ok(exit)),
-                Some(State::Lost) => self.settle(id, SUPERVISOR_LOST).await?,
+                Some(State::Lost) => self.settle(id, Cause::SupervisorLost).await?,
                 Some(State::Starting | State::Running(_)) => self.supervisor_ended(id).await?,
             }
         }
@@ -141,7 +135,7 @@ impl Containers {
     }
 
     /// Cleans up after a supervisor that ended without an exit record, and writes the record, with `why` as its error.
-    pub(super) async fn settle(&self, id: &str, why: &str) -> std::io::Result<()> {
+    pub(super) async fn settle(&self, id: &str, cause: Cause) -> std::io::Result<()> {
         let _turn = self.turn(id).await;
         if self.state(id)? != Some(State::Lost) {
             return Ok(());
@@ -156,12 +150,14 @@ impl Containers {
         }
         let oom_killed = self.config(id).is_some_and(|c| c.cgroup.oom_killed());
         self.clear_cgroups(id).await;
+        let why = if cause == Cause::NodeStopped { "node stopped" } else { "supervisor lost" };
         let exit = Exit {
             code: UNKNOWN,
             signal: None,
             oom_killed,
             finished_at_ms: self.shared.clock.now().as_millis(),
             error: Some(why.to_owned()),
+            cause,
         };
         record::write_last(&bundle.exit(), &exit, record::Durability::Synced)
     }

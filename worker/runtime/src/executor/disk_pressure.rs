@@ -18,7 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::containers::NodeContainers;
-use super::images::{Collector, is_no_space};
+use super::images::Collector;
 use super::{blocking, temporary};
 
 /// Interval of the measurements, and the shortest time between two.
@@ -54,7 +54,7 @@ impl DiskPressure {
 
     /// Requests a measurement now, because a task could not be prepared.
     pub(super) fn note_failure(&self, error: &ExecError) {
-        self.has_pull_failed.fetch_or(is_no_space(error), Ordering::Relaxed);
+        self.has_pull_failed.fetch_or(error.is_disk_full(), Ordering::Relaxed);
         self.failed.notify_one();
     }
 

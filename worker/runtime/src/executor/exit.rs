@@ -4,10 +4,9 @@ use swarm_types::id::TaskId;
 use swarm_types::task::ContainerStatus;
 use swarm_types::time::Timestamp;
 use swarm_worker_executor::Exit;
-use swarm_worker_shim::lease;
 
 use super::RuntimeExecutor;
-use crate::container::{self, HOST_SHUT_DOWN, NODE_STOPPED, SUPERVISOR_LOST};
+use crate::container::{self, Cause};
 
 impl RuntimeExecutor {
     pub(super) fn exit(&self, exit: &container::Exit) -> Exit {
@@ -15,7 +14,7 @@ impl RuntimeExecutor {
             code: exit.code,
             oom_killed: exit.oom_killed,
             interrupted: self.interruption(exit),
-            is_host_shutdown: exit.error.as_deref() == Some(HOST_SHUT_DOWN),
+            is_host_shutdown: exit.cause == Cause::HostShutDown,
             killed_after: None,
             health: None,
             at: Timestamp(exit.finished_at_ms),
@@ -32,14 +31,14 @@ impl RuntimeExecutor {
     /// Returns a message for the user if a container's program did not end by itself.
     pub(super) fn interruption(&self, exit: &container::Exit) -> Option<String> {
         let node = &self.settings.hostname;
-        match exit.error.as_deref()? {
-            HOST_SHUT_DOWN => Some(format!("node {node} was shut down")),
-            NODE_STOPPED => Some(format!("node {node} lost power or rebooted while this task ran")),
-            SUPERVISOR_LOST => {
+        match exit.cause {
+            Cause::HostShutDown => Some(format!("node {node} was shut down")),
+            Cause::NodeStopped => Some(format!("node {node} lost power or rebooted while this task ran")),
+            Cause::SupervisorLost => {
                 Some(format!("swarmd-shim, the parent of this task's program, was killed on node {node}"))
             }
-            why if why.starts_with(lease::ENDED) => Some(why.to_owned()),
-            _ => None,
+            Cause::LeaseEnded => exit.error.clone(),
+            Cause::Unrecorded | Cause::Other | Cause::NotFound | Cause::NotPermitted => None,
         }
     }
 }

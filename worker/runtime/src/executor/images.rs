@@ -26,7 +26,9 @@ use swarm_worker_executor::layer::LayerStore;
 use swarm_worker_executor::{
     ArchiveStream, ExecError, ImageInfo, ImageService, Known, Missing, OtherNodes, RegistryAuth,
 };
-use swarm_worker_image::{self as image, ErrorClass, Image, ImageStore, PushError, Reference, RemoveError};
+use swarm_worker_image::{
+    self as image, ErrorClass, ExportError, Image, ImageStore, PushError, Reference, RemoveError,
+};
 use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
@@ -36,7 +38,6 @@ use super::{blocking, fatal, temporary};
 pub(super) use collection::Collector;
 use collection::since_1970;
 use fetch::Fetcher;
-pub(super) use registry::is_no_space;
 use registry::{login, of_registry};
 
 /// Size in bytes of the pieces of an archive.
@@ -143,6 +144,13 @@ fn missing(image: &str) -> ExecError {
     ExecError::Missing(Missing::Image, format!("No such image: {image}"))
 }
 
+fn not_exported(error: ExportError) -> ExecError {
+    match error {
+        ExportError::NoSuchImage(image) => missing(&image),
+        other => fatal(other),
+    }
+}
+
 impl ImageService for NodeImages {
     fn load(&self, archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
         Box::pin(async move {
@@ -213,7 +221,7 @@ impl ImageService for NodeImages {
     fn export(&self, reference: String) -> BoxFuture<'_, Result<ArchiveStream, ExecError>> {
         Box::pin(async move {
             let name = Reference::parse(&reference).map_err(fatal)?;
-            let reader = self.store.export_as(&name).map_err(fatal)?;
+            let reader = self.store.export_as(&name).map_err(not_exported)?;
             let stream: ArchiveStream = ReaderStream::with_capacity(reader, PIECE).boxed();
             Ok(stream)
         })
@@ -288,7 +296,7 @@ impl ImageService for NodeImages {
 
     fn save(&self, images: Vec<String>) -> BoxFuture<'_, Result<ArchiveStream, ExecError>> {
         Box::pin(async move {
-            let reader = self.store.save(&images).map_err(fatal)?;
+            let reader = self.store.save(&images).map_err(not_exported)?;
             let stream: ArchiveStream = ReaderStream::with_capacity(reader, PIECE).boxed();
             Ok(stream)
         })
@@ -325,6 +333,7 @@ impl ImageService for NodeImages {
             }
             match done {
                 Ok(_) => {}
+                Err(PushError::NoSuchImage(image)) => yield Err(missing(&image)),
                 Err(PushError::Registry(e)) => yield Err(of_registry(e)),
                 Err(e) => yield Err(fatal(e)),
             }

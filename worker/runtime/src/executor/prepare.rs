@@ -13,7 +13,7 @@ use super::config::{config, image_config};
 use super::log_target::{self, Origin};
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
-use crate::container::{Containers, State};
+use crate::container::{Cause, Containers, CreateError, State};
 use crate::user_namespace::allow_tun;
 
 impl RuntimeExecutor {
@@ -81,7 +81,7 @@ impl RuntimeExecutor {
             }
         };
         let made = self.containers.work.time(Operation::Create, making).await;
-        for warning in made.map_err(temporary)? {
+        for warning in made.map_err(not_created)? {
             tracing::warn!(task.id = id, warning, "a limit is not enforced on this machine");
         }
         Ok(())
@@ -146,4 +146,13 @@ fn has_former_log_target(containers: &Containers, id: &str) -> bool {
     containers
         .config(id)
         .is_some_and(|config| matches!(config.log_target, LogTarget::Journald {} | LogTarget::Syslog {}))
+}
+
+fn not_created(error: CreateError) -> ExecError {
+    match error {
+        CreateError::Device(failure) if failure.cause == Cause::NotFound => {
+            ExecError::Missing(Missing::Device, failure.message)
+        }
+        other => temporary(other),
+    }
 }

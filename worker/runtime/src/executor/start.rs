@@ -1,12 +1,12 @@
 //! Step `start`: starts the program, and waits until it is healthy, or accepts connections.
 
 use swarm_types::task::{ContainerStatus, Task};
-use swarm_worker_executor::ExecError;
+use swarm_worker_executor::{ExecError, Missing};
 
 use super::exit::status;
 use super::work::Operation;
 use super::{RuntimeExecutor, fatal, temporary};
-use crate::container::{StartError, State};
+use crate::container::{Cause, StartError, State};
 
 impl RuntimeExecutor {
     pub(super) async fn start(&self, task: &Task) -> Result<ContainerStatus, ExecError> {
@@ -23,7 +23,7 @@ impl RuntimeExecutor {
                 started = self.until_ready(task, std::mem::take(container)).await;
             }
         }
-        if matches!(started, Err(ExecError::Fatal(_) | ExecError::Missing(..))) {
+        if started.as_ref().is_err_and(|error| !error.is_temporary()) {
             self.release(task.id).await;
         }
         started
@@ -88,9 +88,13 @@ impl RuntimeExecutor {
                 containers.until_started(&id).await;
                 self.pid(&id).await?
             }
-            Err(StartError::Failed { message, .. }) => {
+            Err(StartError::Failed { message, cause, .. }) => {
                 self.images.suspect(&id);
-                return Err(ExecError::Fatal(message));
+                return Err(match cause {
+                    Cause::NotFound => ExecError::Missing(Missing::File, message),
+                    Cause::NotPermitted => ExecError::NotPermitted(message),
+                    _ => ExecError::Fatal(message),
+                });
             }
             Err(e @ StartError::NotFound(_)) => return Err(fatal(e)),
             Err(e @ (StartError::Supervisor { .. } | StartError::SupervisorDied { .. })) => {

@@ -450,7 +450,7 @@ async fn a_network_namespace_that_somebody_made_is_joined() {
 
     // Without the mounted namespace, an ordinary file is left.
     match place.begin("d", joined).await {
-        Err(StartError::Failed { code, message }) => {
+        Err(StartError::Failed { code, message, .. }) => {
             assert_eq!((code, message.as_str()), (125, "join the network namespace: invalid argument"));
         }
         other => panic!("{other:?}"),
@@ -475,7 +475,9 @@ async fn what_cannot_be_executed_is_said_in_dockers_words() {
     for (n, (program, code, words)) in cases.into_iter().enumerate() {
         let id = format!("c{n}");
         match place.begin(&id, place.config(&[program])).await {
-            Err(StartError::Failed { code: c, message }) => assert_eq!((c, message.as_str()), (code, words)),
+            Err(StartError::Failed { code: c, message, .. }) => {
+                assert_eq!((c, message.as_str()), (code, words))
+            }
             other => panic!("{program}: {other:?}"),
         }
         assert_eq!(within(place.containers.wait(&id)).await.expect("wait").code, code);

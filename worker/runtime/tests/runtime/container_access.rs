@@ -57,7 +57,7 @@ async fn a_device_is_used_only_by_who_was_given_it() {
     let missing = Device { source: "/dev/no-such".into(), ..loops("r") };
     let refused =
         place.containers.create("c", ContainerConfig { devices: vec![missing], ..place.shell("") }).await;
-    assert!(matches!(refused, Err(CreateError::Device(why)) if why.contains("/dev/no-such")));
+    assert!(matches!(refused, Err(CreateError::Device(why)) if why.message.contains("/dev/no-such")));
     for id in ["a", "b"] {
         place.containers.remove(id).await.expect("remove");
     }

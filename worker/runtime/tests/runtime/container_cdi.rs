@@ -103,7 +103,7 @@ async fn a_container_whose_hook_fails_does_not_start() {
     let place = Place::default();
     let config = with_card(&place, "echo never", "echo no driver >&2; exit 3");
     let failed = within(place.begin("a", config)).await;
-    let Err(StartError::Failed { code: 125, message }) = &failed else { panic!("{failed:?}") };
+    let Err(StartError::Failed { code: 125, message, .. }) = &failed else { panic!("{failed:?}") };
     assert!(
         message.starts_with("createContainer hook ") && message.ends_with("exit code 3: no driver"),
         "{message}"

@@ -130,7 +130,7 @@ async fn an_init_passes_signals_on_and_collects_orphans() {
     assert_eq!((exit.code, output.as_str()), (7, "init\nCapEff:\t0000000000000000"));
 
     match place.begin("c", with_init(place.config(&["garbage"]))).await {
-        Err(StartError::Failed { code, message }) => {
+        Err(StartError::Failed { code, message, .. }) => {
             assert_eq!(
                 (code, message.as_str()),
                 (

@@ -20,7 +20,7 @@ use super::Lease;
 use crate::bundle::Bundle;
 use crate::cgroup::CgroupPlan;
 use crate::config::ContainerConfig;
-use crate::record::StartFailure;
+use crate::record::{Cause, StartFailure};
 use crate::{clock, sys};
 
 /// Interval at which the lease is read.
@@ -36,7 +36,7 @@ pub(crate) fn check(bundle: &Bundle, config: &ContainerConfig) -> Result<Option<
     let volume = &config.lease_volume;
     match Lease::read(bundle) {
         Some(lease) if lease.is_valid_at(clock::since_boot()) => Ok(Some(lease)),
-        Some(lease) => Err(StartFailure::setup(lease.error(volume))),
+        Some(lease) => Err(StartFailure::setup(lease.error(volume)).because(Cause::LeaseEnded)),
         None => Err(StartFailure::setup(format!("it has no lease, and volume {volume} has a standby copy"))),
     }
 }

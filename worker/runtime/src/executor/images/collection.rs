@@ -16,7 +16,6 @@ use swarm_worker_image::ImageStore;
 use super::super::{blocking, temporary};
 use super::NodeImages;
 use super::fetch::Fetcher;
-use super::registry::is_no_space;
 use crate::container::{Containers, State};
 
 /// Time limit for a manager to name the images of services.
@@ -79,7 +78,7 @@ impl Collector {
         F: Future<Output = Result<T, ExecError>>,
     {
         match Box::pin(pull()).await {
-            Err(e) if is_no_space(&e) => self.collect(self.rules.after_failed_pull()).await,
+            Err(e) if e.is_disk_full() => self.collect(self.rules.after_failed_pull()).await,
             result => return result,
         }
         Box::pin(pull()).await

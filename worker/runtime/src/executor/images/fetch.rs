@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use tokio_util::io::StreamReader;
 
 use super::super::{fatal, temporary};
-use super::registry::{is_no_space, login, no_space, refused};
+use super::registry::{login, no_space, refused};
 use super::transfer::Transfer;
 
 /// Time without an answer from a registry, after which other nodes are tried as well.
@@ -90,7 +90,7 @@ impl Fetcher {
         if !has_digest {
             match others().await {
                 Ok(image) => return Ok(image),
-                Err(e) if is_no_space(&e) => return Err(e),
+                Err(e) if e.is_disk_full() => return Err(e),
                 Err(e) => why = Some(e),
             }
         }
@@ -121,8 +121,7 @@ impl Fetcher {
             None => pull.await,
         };
         let Err(e) = pulled else {
-            let missing = || ExecError::Fatal(format!("No such image: {reference}"));
-            return self.images.resolve(reference).ok_or_else(missing);
+            return self.images.resolve(reference).ok_or_else(|| super::missing(reference));
         };
         if e.is_disk_full() {
             return Err(refused(reference, &e));
@@ -133,7 +132,7 @@ impl Fetcher {
                 Err(e) => why = Some(e),
             }
         }
-        if let Some(full) = why.take_if(|why| is_no_space(why)) {
+        if let Some(full) = why.take_if(|why| why.is_disk_full()) {
             return Err(full);
         }
         let advice = if e.is_refusal() { login_advice(name) } else { String::new() };
@@ -218,16 +217,12 @@ impl Fetcher {
                 "; to run the {tag} that is here: swarmctl service update --no-resolve-image --image {tag} SERVICE"
             ));
         }
-        match error {
-            ExecError::Temporary(text) => ExecError::Temporary(text + &more),
-            ExecError::Fatal(text) => ExecError::Fatal(text + &more),
-            ExecError::Missing(what, text) => ExecError::Missing(what, text + &more),
-        }
+        error.with_suffix(&more)
     }
 }
 
 fn never_pulled(reference: &str, why: ExecError) -> ExecError {
-    if is_no_space(&why) {
+    if why.is_disk_full() {
         return why;
     }
     ExecError::Temporary(format!(

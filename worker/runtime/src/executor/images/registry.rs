@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use swarm_sys::error::chain;
 use swarm_types::task::placement::Platform;
 use swarm_worker_executor::image::{LayerState, PullStep};
-use swarm_worker_executor::{ExecError, ImageInfo, Known, RegistryAuth};
+use swarm_worker_executor::{ExecError, ImageInfo, Known, Missing, RegistryAuth};
 use swarm_worker_image::{
     self as image, ErrorClass, Image, ImageStore, Progress, PullError, PullProgress, Reference,
 };
@@ -20,7 +20,6 @@ use super::info;
 const LOOK: Duration = Duration::from_secs(30);
 /// Time limit for connecting if this node already has an image for the tag: the cluster may have no internet access.
 const CONNECT: Duration = Duration::from_secs(5);
-const NO_SPACE: &str = "not enough disk space for the image";
 
 pub(super) fn login(auth: RegistryAuth) -> image::RegistryAuth {
     image::RegistryAuth { username: auth.username, password: auth.password }
@@ -38,19 +37,19 @@ pub(super) fn refused(reference: &str, error: &PullError) -> ExecError {
     if error.is_disk_full() {
         return no_space(reference, error);
     }
-    with_class(error, format!("No such image: {reference}: {}", chain(error)))
+    let text = format!("No such image: {reference}: {}", chain(error));
+    match error.class() {
+        ErrorClass::Temporary => ExecError::ImageUnavailable(text),
+        ErrorClass::Fatal => ExecError::Missing(Missing::Image, text),
+    }
 }
 
 pub(super) fn no_space(reference: &str, error: &dyn std::error::Error) -> ExecError {
-    ExecError::Temporary(format!(
-        "{NO_SPACE} {reference}: {}: see `swarmctl system df`, and free space with `swarmctl image prune -a`",
+    ExecError::DiskFull(format!(
+        "not enough disk space for the image {reference}: {}: see `swarmctl system df`, and \
+         free space with `swarmctl image prune -a`",
         chain(error)
     ))
-}
-
-/// True for the errors of [`no_space`].
-pub(in crate::executor) fn is_no_space(error: &ExecError) -> bool {
-    matches!(error, ExecError::Temporary(text) if text.starts_with(NO_SPACE))
 }
 
 fn with_class(error: &PullError, text: String) -> ExecError {
@@ -70,8 +69,7 @@ pub(super) async fn pull(
     let parsed = Reference::parse(&reference).map_err(fatal)?;
     let pulled = store.pull(&parsed, auth.map(login).as_ref(), progress).await;
     pulled.map_err(|e| refused(&reference, &e))?;
-    let missing = || ExecError::Fatal(format!("No such image: {reference}"));
-    let mut pulled = info(&store.resolve(&reference).ok_or_else(missing)?);
+    let mut pulled = info(&store.resolve(&reference).ok_or_else(|| super::missing(&reference))?);
     // Only the requested tag is returned, not others of the same image.
     if parsed.digest().is_none() {
         pulled.tags = vec![parsed.familiar()];
