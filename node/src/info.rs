@@ -55,6 +55,7 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
     let agent = active.agent.status();
     let agent = agent.borrow();
     info.root_cert_pem.clone_from(&agent.root_cert_pem);
+    info.is_removed = agent.removed;
     if agent.removed {
         info.error = NODE_REMOVED.into();
     } else if own.expires < now {

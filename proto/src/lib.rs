@@ -53,7 +53,7 @@ pub const NODE_METADATA: &str = "swarm-node";
 pub const COMMAND_METADATA: &str = "swarm-command";
 /// Metadata key for [`level::raise_warning`], in the response to a call that has raised the feature level.
 pub const LEVEL_WARNING_METADATA: &str = "swarm-level-warning";
-/// Error for the images of a node that is down.
+/// Error for the images of a node that is down. Released clients compare it.
 pub const NODE_DOWN: &str = "the node is down";
 /// Maximum size of a message in bytes. Larger data is sent as a stream of chunks.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;

@@ -3,9 +3,10 @@
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
+use crate::v1::ImageFailure;
 use crate::{released_text, v1};
 
-/// Error in the `Info` response of a node that was removed from its cluster. Clients compare it.
+/// Error in the `Info` response of a node that was removed from its cluster. Released clients compare it.
 pub const NODE_REMOVED: &str =
     "this node was removed from the swarm: run `swarmctl leave` before joining a swarm again";
 
@@ -67,9 +68,32 @@ impl Refusal {
 }
 
 impl v1::ImageProgress {
-    /// Returns the reason why the node has failed; `None` if it is another one, or the node has not failed.
-    pub fn refusal(&self) -> Option<Refusal> {
-        released_text::image(&self.error)
+    /// Returns the kind of the error, also for an older manager; `Unspecified` if there is no error.
+    pub fn error_kind(&self) -> ImageFailure {
+        error_kind(self.failure, &self.error)
+    }
+}
+
+impl v1::NodeImages {
+    /// Same as [`v1::ImageProgress::error_kind`].
+    pub fn error_kind(&self) -> ImageFailure {
+        error_kind(self.failure, &self.error)
+    }
+}
+
+fn error_kind(failure: i32, error: &str) -> ImageFailure {
+    match ImageFailure::try_from(failure) {
+        Ok(ImageFailure::Unspecified) => released_text::image(error),
+        Ok(known) => known,
+        // A newer version may send kinds that this one does not have.
+        Err(_) => ImageFailure::Other,
+    }
+}
+
+impl v1::InfoResponse {
+    /// True if the node was removed from its cluster, also for an older daemon.
+    pub fn was_removed(&self) -> bool {
+        self.is_removed || released_text::is_removed(&self.error)
     }
 }
 
@@ -87,6 +111,23 @@ mod tests {
         let newer = Refusal::InUse.mark(Status::unavailable("the cluster has no leader"));
         assert_eq!(Refusal::of(&newer), Some(Refusal::InUse), "the text does not count");
         assert_eq!(Refusal::of(&Status::failed_precondition("any words")), None);
+    }
+
+    #[test]
+    fn the_text_of_an_image_error_counts_only_without_a_kind() {
+        use ImageFailure::{NoSuchImage, NodeDown, Other, Unspecified};
+        for (failure, error, kind) in [
+            (NodeDown.into(), "any words", NodeDown),
+            (NoSuchImage.into(), "any words", NoSuchImage),
+            (Other.into(), "No such image: web:1", Other),
+            (99, "the node is down", Other),
+            (0, "the node is down", NodeDown),
+            (0, "No such image: web:1", NoSuchImage),
+            (0, "any words", Other),
+            (0, "", Unspecified),
+        ] {
+            assert_eq!(error_kind(failure, error), kind, "{failure} {error}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reasons in the texts of released versions, which send them in no other form.
 //!
-//! The only place that reads a reason from a text. It is for programs and stored data of the releases 80a0fc7 and 207b6d1:
+//! The only place that reads a reason from the text of a message. It is for programs and stored data of releases up to 0.5.0:
 //! newer messages have the reason as a value. A text may change, but these releases then miss its reason.
 
 use swarm_types::node::NodeReason;
@@ -8,6 +8,7 @@ use swarm_types::task::reason::TaskReason;
 use tonic::Code;
 
 use crate::refusal::Refusal;
+use crate::v1::ImageFailure;
 
 /// Returns the reason in the error text of a task's status.
 pub(crate) fn task(err: &str) -> TaskReason {
@@ -44,13 +45,23 @@ pub(crate) fn refusal(code: Code, message: &str) -> Option<Refusal> {
         {
             Some(Refusal::UnknownCall)
         }
-        _ => image(message),
+        _ => (image(message) == ImageFailure::NoSuchImage).then_some(Refusal::NoSuchImage),
     }
 }
 
 /// Returns the reason in the error of a node's work on an image.
-pub(crate) fn image(error: &str) -> Option<Refusal> {
-    error.starts_with("No such image").then_some(Refusal::NoSuchImage)
+pub(crate) fn image(error: &str) -> ImageFailure {
+    match error {
+        "" => ImageFailure::Unspecified,
+        "the node is down" => ImageFailure::NodeDown,
+        _ if error.starts_with("No such image") => ImageFailure::NoSuchImage,
+        _ => ImageFailure::Other,
+    }
+}
+
+/// True for the error in the `Info` response of a node that was removed.
+pub(crate) fn is_removed(error: &str) -> bool {
+    error.starts_with("this node was removed from the swarm:")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use swarm_manager_core::store::View;
-use swarm_proto::{NODE_DOWN, v1};
+use swarm_proto::v1;
 use swarm_sys::file::if_exists;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -209,13 +209,12 @@ fn one(
         node_name: node_name.clone(),
         ..progress
     };
-    let failed = |error: String| v1::ImageProgress { error, ..done(Vec::new()) };
-    let unreached = move |error: String| v1::ImageProgress { is_unknown: true, ..failed(error) };
+    let unreached = |failure: Failure| v1::ImageProgress { is_unknown: true, ..failure.progress() };
     let is_down = move |view: &View| view.node(&node).is_none_or(|n| n.status.state != NodeState::Ready);
     // A removal that is repeated finds no image.
     let mut tries = if matches!(call, ImageCall::Remove(_)) { 1 } else { TRIES };
     if is_down(view) && shared.node_client(node).is_err() {
-        return stream::iter([named(unreached(NODE_DOWN.into()))]).boxed();
+        return stream::iter([named(unreached(Failure::Down))]).boxed();
     }
     let shared = Arc::clone(shared);
     Box::pin(async_stream::stream! {
@@ -227,8 +226,8 @@ fn one(
         let client = match client {
             Ok(client) => client,
             Err(e) => {
-                let error = if is_down(&shared.state.view()) { NODE_DOWN.into() } else { e.to_string() };
-                yield named(unreached(error));
+                let failure = if is_down(&shared.state.view()) { Failure::Down } else { Failure::Refused(e.to_string()) };
+                yield named(unreached(failure));
                 return;
             }
         };
@@ -242,8 +241,8 @@ fn one(
                         return;
                     }
                 }
-                Some(Err(Failure::Refused(error))) => {
-                    yield named(failed(error));
+                Some(Err(failure @ (Failure::Refused(_) | Failure::NoSuchImage(_) | Failure::Down))) => {
+                    yield named(failure.progress());
                     return;
                 }
                 Some(Err(Failure::Gone)) | None => {
@@ -252,7 +251,7 @@ fn one(
                         answers = client.image(call.clone());
                         continue;
                     }
-                    yield named(unreached(Failure::Gone.to_string()));
+                    yield named(unreached(Failure::Gone));
                     return;
                 }
             }
@@ -264,12 +263,16 @@ fn one(
 pub(crate) async fn list(shared: &Arc<Shared>, nodes: Vec<(NodeId, String)>) -> Vec<v1::NodeImages> {
     let each = nodes.into_iter().map(|(node, node_name)| async move {
         let listed = match shared.node_client(node) {
-            Ok(client) => client.list_images().await.map_err(|e| e.to_string()),
-            Err(_) => Err(NODE_DOWN.into()),
+            Ok(client) => client.list_images().await,
+            Err(_) => Err(Failure::Down),
         };
-        let (images, error) =
-            listed.map_or_else(|error| (Vec::new(), error), |images| (images, String::new()));
-        v1::NodeImages { node_id: node.to_string(), node_name, images, error }
+        let named = v1::NodeImages { node_id: node.to_string(), node_name, ..v1::NodeImages::default() };
+        match listed {
+            Ok(images) => v1::NodeImages { images, ..named },
+            Err(failure) => {
+                v1::NodeImages { error: failure.to_string(), failure: failure.kind().into(), ..named }
+            }
+        }
     });
     futures::future::join_all(each).await
 }

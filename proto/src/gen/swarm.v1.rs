@@ -4198,6 +4198,9 @@ pub struct InfoResponse {
     /// Feature level. Absent on workers, and before 0.3.0.
     #[prost(message, optional, tag = "420")]
     pub level: ::core::option::Option<ClusterLevel>,
+    /// True if the node was removed from its cluster. Before 0.6.0, only `error` says so.
+    #[prost(bool, tag = "1450")]
+    pub is_removed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InitRequest {
@@ -7939,6 +7942,9 @@ pub struct ImageProgress {
     /// With the `error` of a lookup: the registry or node did not respond, so the image and credentials may still be valid.
     #[prost(bool, tag = "820")]
     pub is_unknown: bool,
+    /// Kind of the `error`.
+    #[prost(enumeration = "ImageFailure", tag = "1450")]
+    pub failure: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListImagesRequest {
@@ -7962,6 +7968,9 @@ pub struct NodeImages {
     /// Reason why the node's images could not be listed. Empty on success.
     #[prost(string, tag = "4")]
     pub error: ::prost::alloc::string::String,
+    /// Kind of the `error`.
+    #[prost(enumeration = "ImageFailure", tag = "1450")]
+    pub failure: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveImageRequest {
@@ -8401,6 +8410,41 @@ pub struct RemoveAddressRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveAddressResponse {}
+/// Kind of the error of an image operation on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ImageFailure {
+    /// There is no error, or the manager is older than 0.6.0 and sends only its text.
+    Unspecified = 0,
+    Other = 1,
+    /// The node does not have the image, and cannot pull it.
+    NoSuchImage = 2,
+    NodeDown = 3,
+}
+impl ImageFailure {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "IMAGE_FAILURE_UNSPECIFIED",
+            Self::Other => "IMAGE_FAILURE_OTHER",
+            Self::NoSuchImage => "IMAGE_FAILURE_NO_SUCH_IMAGE",
+            Self::NodeDown => "IMAGE_FAILURE_NODE_DOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "IMAGE_FAILURE_UNSPECIFIED" => Some(Self::Unspecified),
+            "IMAGE_FAILURE_OTHER" => Some(Self::Other),
+            "IMAGE_FAILURE_NO_SUCH_IMAGE" => Some(Self::NoSuchImage),
+            "IMAGE_FAILURE_NODE_DOWN" => Some(Self::NodeDown),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod control_client {
     #![allow(

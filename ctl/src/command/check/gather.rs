@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_proto::refusal::{NODE_REMOVED, Refusal};
+use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
 use swarm_types::network::floating;
@@ -87,7 +87,7 @@ pub(super) async fn connect_and_gather(
     if found.as_ref().is_some_and(|(cluster, _)| !cluster.has_leader) {
         let mut local = client.local();
         if let Ok(Ok(info)) = timeout(AGAIN, local.info(v1::InfoRequest {})).await {
-            check_membership(&info.into_inner().error)?;
+            check_membership(info.get_ref())?;
         }
     }
     Ok(found.map(|(cluster, others)| (client, cluster, others)))
@@ -98,9 +98,10 @@ fn usable(limit: Duration) -> Duration {
     limit.clamp(GRACE, LONGEST * 100)
 }
 
-/// Fails if the node's `error` says that it was removed. It then finds no leader even in a healthy cluster.
-fn check_membership(error: &str) -> Outcome {
-    if error == NODE_REMOVED {
+/// Fails if the node was removed. It then finds no leader even in a healthy cluster.
+fn check_membership(info: &swarm_proto::v1::InfoResponse) -> Outcome {
+    if info.was_removed() {
+        let error = &info.error;
         return Err(Failure::Refused(format!("{error}. To check the cluster, use another manager.")));
     }
     Ok(())
@@ -367,11 +368,17 @@ mod tests {
 
     #[test]
     fn a_removed_manager_does_not_report_on_the_cluster() {
+        use swarm_proto::refusal::NODE_REMOVED;
+        let info = |error: &str| swarm_proto::v1::InfoResponse { error: error.into(), ..Default::default() };
         assert!(
-            matches!(check_membership(NODE_REMOVED), Err(Failure::Refused(why)) if why.contains("leave"))
+            check_membership(&swarm_proto::v1::InfoResponse { is_removed: true, ..info("any words") })
+                .is_err()
         );
-        assert!(check_membership("").is_ok());
-        assert!(check_membership("this node's certificate has expired").is_ok());
+        assert!(
+            matches!(check_membership(&info(NODE_REMOVED)), Err(Failure::Refused(why)) if why.contains("leave"))
+        );
+        assert!(check_membership(&info("")).is_ok());
+        assert!(check_membership(&info("this node's certificate has expired")).is_ok());
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{ImageFilter, LIST};
-use swarm_proto::NODE_DOWN;
 use swarm_proto::v1::{
-    ImageInfo, ListImagesRequest, ListImagesResponse, ListOwnImagesRequest, ListOwnImagesResponse, NodeImages,
+    ImageFailure, ImageInfo, ListImagesRequest, ListImagesResponse, ListOwnImagesRequest,
+    ListOwnImagesResponse, NodeImages,
 };
 use swarm_types::image::name::{ImageName, digest_in};
 use swarm_types::time::Timestamp;
@@ -81,7 +81,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         listing.columns = WITH_DIGESTS;
     }
     output::text(&listing.render(&args.format)?);
-    let (down, there): (Vec<_>, Vec<_>) = answer.nodes.iter().partition(|n| n.error == NODE_DOWN);
+    let (down, there): (Vec<_>, Vec<_>) =
+        answer.nodes.iter().partition(|n| n.error_kind() == ImageFailure::NodeDown);
     if !there.is_empty() && !down.is_empty() {
         let names: Vec<&str> = down.iter().map(|node| node.node_name.as_str()).collect();
         output::note(&format!("Skipped nodes that are down: {}", names.join(", ")));

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::NODE_DOWN;
-use swarm_proto::refusal::Refusal;
-use swarm_proto::v1::ImageProgress;
+use swarm_proto::v1::{ImageFailure, ImageProgress};
 use tonic::Streaming;
 
 use crate::error::{Failure, Outcome};
@@ -21,7 +20,7 @@ pub(crate) struct Report {
 impl Report {
     /// True if the image is to be removed and the node does not have it.
     fn is_missing(&self, node: &ImageProgress) -> bool {
-        self.removes && node.refusal() == Some(Refusal::NoSuchImage)
+        self.removes && node.error_kind() == ImageFailure::NoSuchImage
     }
 
     /// Stores a message. Returns a line to print if it contains anything new.
@@ -30,7 +29,7 @@ impl Report {
         let name = &message.node_name;
         match () {
             () if self.is_missing(&message) => None,
-            () if message.error == NODE_DOWN => Some(format!("{name}: skipped, {NODE_DOWN}")),
+            () if is_down(&message) => Some(format!("{name}: skipped, {NODE_DOWN}")),
             // Printed at the end, because several nodes may have the same error.
             () if !message.error.is_empty() => None,
             () if message.done => Some(format!("{name}: done")),
@@ -42,7 +41,7 @@ impl Report {
     /// Returns a line for each error, such as `m1, m2: Error: disk full`.
     fn errors(&self) -> Vec<String> {
         let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
-        let tells = |n: &&ImageProgress| !n.error.is_empty() && n.error != NODE_DOWN && !self.is_missing(n);
+        let tells = |n: &&ImageProgress| !n.error.is_empty() && !is_down(n) && !self.is_missing(n);
         for node in self.nodes.values().filter(tells) {
             match reasons.iter_mut().find(|(known, _)| *known == node.error) {
                 Some((_, nodes)) => nodes.push(&node.node_name),
@@ -72,26 +71,30 @@ impl Report {
 
     /// True if any node has failed. Nodes that are down do not count, unless all are.
     fn failed(&self) -> bool {
-        let counts = |n: &&ImageProgress| n.error != NODE_DOWN && !self.is_missing(n);
+        let counts = |n: &&ImageProgress| !is_down(n) && !self.is_missing(n);
         let mut there = self.nodes.values().filter(counts).peekable();
         there.peek().is_none() || there.any(|n| !n.error.is_empty() || !n.done)
     }
+}
+
+fn is_down(node: &ImageProgress) -> bool {
+    node.error_kind() == ImageFailure::NodeDown
 }
 
 /// Prints the progress until the stream ends, then errors and a summary.
 pub(crate) async fn follow(mut stream: Streaming<ImageProgress>, verb: &str, quiet: bool) -> Outcome {
     let mut report = Report { removes: verb.is_empty(), ..Report::default() };
     while let Some(message) = stream.message().await? {
-        let is_down = message.error == NODE_DOWN;
+        let is_skipped = is_down(&message);
         if let Some(line) = report.take(message)
-            && (!quiet || is_down)
+            && (!quiet || is_skipped)
         {
             output::note(&line);
         }
     }
     report.errors().iter().for_each(|line| output::note(line));
     report.summary(verb).iter().for_each(|line| output::line(line));
-    let nobody_had_it = report.nodes.values().all(|n| n.error == NODE_DOWN || report.is_missing(n));
+    let nobody_had_it = report.nodes.values().all(|n| is_down(n) || report.is_missing(n));
     if let Some(node) = report.nodes.values().find(|n| nobody_had_it && report.is_missing(n)) {
         output::error(&node.error);
     }

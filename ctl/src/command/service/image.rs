@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_proto::refusal::Refusal;
-use swarm_proto::v1::{ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest};
+use swarm_proto::v1::{
+    ImageFailure, ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest,
+};
 use swarm_types::image::name::{ImageName, digest_in, digest_of_tag, is_same};
 use swarm_types::image::pin::{self, LIST_LIMIT, LOOKUP_LIMIT, Lookup};
 use swarm_types::service::ServiceSpec;
@@ -64,7 +65,7 @@ pub(crate) async fn look(client: &Client, image: &str) -> Looked {
         Ok(Err(status)) => unknown(status.message().to_owned()),
         Err(_) => unknown(format!("no response within {} s", LOOKUP_LIMIT.as_secs())),
     };
-    let (is_missing, digest) = (progress.refusal() == Some(Refusal::NoSuchImage), progress.images.pop());
+    let (is_missing, digest) = (progress.error_kind() == ImageFailure::NoSuchImage, progress.images.pop());
     let ImageProgress { error, is_unknown, platforms, .. } = progress;
     let missing = match is_missing {
         true => Some(missing(image, &error, &images_of_nodes(client).await)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use swarm_manager_core::image::outdated_tag;
-use swarm_proto::{NODE_DOWN, v1};
+use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::image::name::{ImageName, is_same};
 use swarm_types::node::{NodeState, Role};
@@ -41,7 +41,7 @@ pub(crate) fn mark_after(
                 let is_manager = shared.state.view().node(&node).is_some_and(|node| node.role == Role::Manager);
                 if last.error.is_empty() && is_manager {
                     source = Some((node, pulled.clone().map_or_else(|| last.images.clone(), |tag| vec![tag])));
-                } else if last.error == NODE_DOWN || (!last.error.is_empty() && shared.node_client(node).is_err()) {
+                } else if last.failure() == v1::ImageFailure::NodeDown || (!last.error.is_empty() && shared.node_client(node).is_err()) {
                     absent.push(node);
                 }
             }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use swarm_proto::{CHUNK_BYTES, v1};
+use swarm_proto::refusal::Refusal;
+use swarm_proto::{CHUNK_BYTES, NODE_DOWN, v1};
 use swarm_types::id::NodeId;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
@@ -32,6 +33,28 @@ pub(crate) enum Failure {
     /// Error of the node.
     #[error("{0}")]
     Refused(String),
+    /// The node does not have the image of the call.
+    #[error("{0}")]
+    NoSuchImage(String),
+    /// The node is down, so it was not called.
+    #[error("{NODE_DOWN}")]
+    Down,
+}
+
+impl Failure {
+    /// Returns the kind that clients get for an image operation.
+    pub(crate) fn kind(&self) -> v1::ImageFailure {
+        match self {
+            Failure::Gone | Failure::Refused(_) => v1::ImageFailure::Other,
+            Failure::NoSuchImage(_) => v1::ImageFailure::NoSuchImage,
+            Failure::Down => v1::ImageFailure::NodeDown,
+        }
+    }
+
+    /// Returns the last message of an [`ImageCall`] that has failed in this way.
+    pub(crate) fn progress(&self) -> v1::ImageProgress {
+        v1::ImageProgress { error: self.to_string(), failure: self.kind().into(), ..done(Vec::new()) }
+    }
 }
 
 impl From<Status> for Failure {
@@ -40,6 +63,9 @@ impl From<Status> for Failure {
         // has neither.
         match std::error::Error::source(&status).is_some() || status.code() == Code::Unknown {
             true => Failure::Gone,
+            false if Refusal::of(&status) == Some(Refusal::NoSuchImage) => {
+                Failure::NoSuchImage(status.message().to_owned())
+            }
             false => Failure::Refused(status.message().to_owned()),
         }
     }
@@ -151,10 +177,8 @@ impl CalledNode {
             Err(status) => {
                 let is_unknown = status.code() == Code::Unavailable;
                 return match Failure::from(status) {
-                    Failure::Refused(error) => {
-                        Ok(v1::ImageProgress { error, is_unknown, ..done(Vec::new()) })
-                    }
                     Failure::Gone => Err(Failure::Gone),
+                    failure => Ok(v1::ImageProgress { is_unknown, ..failure.progress() }),
                 };
             }
         };

@@ -34,7 +34,7 @@ impl ReleasedNode {
                 while let Some(answer) = running.next().await {
                     match answer {
                         Answer::Report(report) if !report.error.is_empty() => {
-                            yield Err(Failure::Refused(report.error));
+                            yield Err(tonic::Status::failed_precondition(report.error).into());
                             return;
                         }
                         Answer::Report(_) | Answer::Logs(_) => yield Ok(answer),
