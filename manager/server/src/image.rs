@@ -24,7 +24,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::node::client::{Failure, ImageCall, NodeClient, done};
+use crate::node::client::{Failure, ImageCall, NodeClient};
 use crate::shared::Shared;
 
 /// Attempts of a call to a node whose session breaks meanwhile.

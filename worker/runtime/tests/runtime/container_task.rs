@@ -13,7 +13,9 @@ use swarm_types::task::{STANDALONE, Task, TaskSpec};
 use swarm_worker_executor::saved_volume::RemoveCopies;
 use swarm_worker_executor::task_access::{ReadFiles, WriteFiles};
 use swarm_worker_executor::volume::VolumeStart;
-use swarm_worker_executor::{ArchiveStream, ExecError, Executor, FoundState, LogOptions, RemoveVolume};
+use swarm_worker_executor::{
+    ArchiveStream, ExecError, Executor, FoundState, LogOptions, Missing, RemoveVolume,
+};
 use swarm_worker_runtime::container::State;
 use swarm_worker_runtime::executor::RuntimeExecutor;
 
@@ -95,6 +97,30 @@ async fn secrets_and_configs_are_files_in_memory_while_the_task_runs() {
     assert!(!place.path("secrets/t1").exists(), "they are gone with the task");
     executor.remove(task.id).await.expect("remove");
     nix::mount::umount(&place.path("secrets")).expect("umount");
+    place.assert_clean();
+}
+
+#[tokio::test]
+async fn a_failed_start_has_the_kind_of_its_cause() {
+    let place = Place::default();
+    let executor = daemon(&place).await;
+    let missing: fn(String) -> ExecError = |text| ExecError::Missing(Missing::File, text);
+    let table = [
+        ("nope", "", missing),
+        ("/no/program", "", missing),
+        ("/bin", "", ExecError::NotPermitted),
+        ("/bin/sh/below", "", ExecError::Fatal),
+        ("sh", "no-such-user", ExecError::Fatal),
+    ];
+    for (program, user, kind) in table {
+        let task = task("t1", "", |spec| {
+            spec.container.args = vec![program.to_owned()];
+            spec.container.user = user.to_owned();
+        });
+        let error = executor.start(&task).await.expect_err(program);
+        assert_eq!(error, kind(error.to_string()), "{program}");
+        executor.remove(task.id).await.expect("remove");
+    }
     place.assert_clean();
 }
 
