@@ -8,6 +8,8 @@
 //! A holder probes its own address every second, and its packets carry its generation. So the older of two holders yields
 //! even if it cannot reach a manager. Unlike an announcement, a probe does not redirect the neighbors.
 
+pub mod obstacle;
+
 use std::time::Duration;
 
 use swarm_types::network::floating::{FloatingPart, FloatingRole, FloatingStatus, RENEW_EVERY};

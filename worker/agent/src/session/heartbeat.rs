@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_proto::v1;
 use swarm_types::id::SessionId;
-use swarm_worker_core::backoff::PATIENCE;
+use swarm_worker_core::heartbeat::{self, Unanswered, extended_deadline};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::transport::Channel;
@@ -13,9 +13,6 @@ use v1::dispatcher_client::DispatcherClient;
 
 use super::SessionError;
 use super::call::{limit, period, refused};
-
-/// Shortest timeout of a heartbeat; otherwise it is two periods.
-const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Other traffic of a session. It is only recorded in a large cluster, whose leader is busiest when there is much of it.
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,8 +25,9 @@ pub(super) struct Activity {
 
 /// Times of the heartbeats of one session.
 pub(super) struct Schedule {
-    every: Duration,
-    next: Instant,
+    times: heartbeat::Schedule,
+    /// Zero of `times`.
+    began: Instant,
     period: watch::Receiver<Duration>,
     pressure: watch::Receiver<String>,
     activity: watch::Receiver<Activity>,
@@ -41,26 +39,28 @@ impl Schedule {
         pressure: watch::Receiver<String>,
         activity: watch::Receiver<Activity>,
     ) -> Schedule {
-        let every = *period.borrow_and_update();
-        Schedule { every, next: Instant::now() + every, period, pressure, activity }
+        let times = heartbeat::Schedule::new(*period.borrow_and_update(), Duration::ZERO);
+        Schedule { times, began: Instant::now(), period, pressure, activity }
     }
 
     /// Waits until a heartbeat is due. Returns the disk pressure if that has changed.
     async fn wait(&mut self) -> Option<String> {
         let disk_pressure = loop {
             tokio::select! {
-                () = sleep_until(self.next) => match self.activity.borrow().reported_at {
-                    Some(at) if at + self.every > self.next => self.next = at + self.every,
-                    Some(_) | None => break None,
-                },
+                () = sleep_until(self.began + self.times.due_at()) => {
+                    let reported_at = self.activity.borrow().reported_at;
+                    if !self.times.postpone(reported_at.map(|at| at.saturating_duration_since(self.began))) {
+                        break None;
+                    }
+                }
                 Ok(()) = self.pressure.changed() => break Some(self.pressure.borrow_and_update().clone()),
                 Ok(()) = self.period.changed() => {
-                    self.every = *self.period.borrow_and_update();
-                    self.next = self.next.min(Instant::now() + self.every);
+                    let period = *self.period.borrow_and_update();
+                    self.times.change_period(period, self.began.elapsed());
                 }
             }
         };
-        self.next = Instant::now() + self.every;
+        self.times.sent(self.began.elapsed());
         disk_pressure
     }
 }
@@ -78,11 +78,11 @@ pub(super) async fn run(
     loop {
         let disk_pressure = schedule.wait().await;
         let request = v1::HeartbeatRequest { session_id: session.to_string(), disk_pressure };
-        let patience = limit((schedule.every * 2).max(MIN_TIMEOUT), &patient_until);
+        let patience = limit(schedule.times.timeout(), &patient_until);
         match unless_silent(patience, &schedule.activity, client.heartbeat(request)).await {
             Some(Ok(response)) => match response.into_inner().period_ms {
                 0 => {}
-                ms => schedule.every = period(ms),
+                ms => schedule.times.confirm_period(period(ms)),
             },
             Some(Err(status)) => return refused(call, &addr, status),
             None => return SessionError::CallTimeout { call, addr },
@@ -90,21 +90,21 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for a response until the leader has sent nothing for `patience`, and for at most [`PATIENCE`] times as long. A
-/// leader that still sends is only busy, and a new session would cost it a handshake and complete sets.
+/// Waits for a response until the leader has sent nothing for `patience`: see [`extended_deadline`].
 async fn unless_silent<T>(
     patience: Duration,
     activity: &watch::Receiver<Activity>,
     response: impl Future<Output = T>,
 ) -> Option<T> {
     let (began, mut response) = (Instant::now(), pin!(response));
-    let mut until = began + patience;
+    let mut call =
+        Unanswered { sent_at: Duration::ZERO, timeout: patience, deadline: patience, received_at: None };
     loop {
-        if let Ok(response) = timeout_at(until, &mut response).await {
+        if let Ok(response) = timeout_at(began + call.deadline, &mut response).await {
             return Some(response);
         }
-        let later = (activity.borrow().received_at? + patience).min(began + patience * PATIENCE);
-        until = Some(later).filter(|later| *later > until)?;
+        call.received_at = activity.borrow().received_at.map(|at| at.saturating_duration_since(began));
+        call.deadline = extended_deadline(call)?;
     }
 }
 

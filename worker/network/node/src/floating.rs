@@ -10,22 +10,16 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use swarm_sys::essential;
-use swarm_types::network::floating::{FloatingPart, FloatingRole, FloatingStatus};
+use swarm_types::network::floating::{FloatingPart, FloatingStatus};
 use swarm_types::network::set::{NetworkProblem, NetworkSet};
+use swarm_worker_core::floating::obstacle::{self, Link, NO_INTERFACE, Obstacles};
 use swarm_worker_core::floating::{Claim, IDLE_STEP, Observation, STEP, Tenure};
 use swarm_worker_network_kernel::floating::{Address, Host, Interface, LOOPBACK, Neighbors};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-/// Subjects of problems with which a node does not serve its ports or domains.
-const OBSTACLES: [&str; 3] = ["https", "firewall", "kernel"];
-/// Most characters of such a problem that are reported.
-const OBSTACLE_CHARS: usize = 400;
-/// Time for which a failure to take an address is reported. Otherwise it would return here as soon as it has moved.
-const FAILURE_LASTS: Duration = Duration::from_secs(60);
 /// Number of probes for a new address.
 const PROBES: u32 = 4;
-const NO_INTERFACE: &str = "no interface is in the subnet of the address";
 
 type Statuses = BTreeMap<IpAddr, FloatingStatus>;
 
@@ -60,9 +54,7 @@ impl FloatingAddresses {
     }
 
     pub(crate) fn set_problems(&mut self, problems: &[NetworkProblem]) {
-        let found = problems.iter().find(|problem| OBSTACLES.contains(&problem.subject.as_str()));
-        let obstacle = found.map(|problem| problem.text.chars().take(OBSTACLE_CHARS).collect());
-        self.send(Order { obstacle, ..self.order.clone() });
+        self.send(Order { obstacle: obstacle::of_node(problems), ..self.order.clone() });
     }
 
     fn send(&mut self, order: Order) {
@@ -130,8 +122,7 @@ fn release(host: &mut Host, address: &Address) -> io::Result<()> {
 struct Entry {
     tenure: Tenure,
     neighbors: Option<Neighbors>,
-    /// Time and reason of the last failure to take the address.
-    failure: Option<(Duration, String)>,
+    obstacles: Obstacles,
 }
 
 impl Entry {
@@ -150,15 +141,14 @@ impl Entry {
         if let Some(misplaced) = found.take_if(|found| index.is_some_and(|index| index != found.index)) {
             host.remove(misplaced)?;
         }
-        // Adding it would turn the administrator's own address into one that expires.
         let is_foreign = all.iter().any(|one| !one.is_floating && one.net.addr() == addr);
-        self.failure.take_if(|(at, _)| now >= *at + FAILURE_LASTS);
-        let obstacle = match &interface {
-            _ if is_foreign => Some("another program has configured the address on this host".to_owned()),
-            Some(one) if !one.has_carrier => Some(format!("interface {} has no carrier", one.name)),
-            None if index.is_none() => (part.role != FloatingRole::Standby).then(|| NO_INTERFACE.to_owned()),
-            Some(_) | None => self.failure.clone().map(|(_, text)| text).or_else(|| order.obstacle.clone()),
+        let link = match &interface {
+            _ if is_foreign => Link::Foreign,
+            Some(one) if !one.has_carrier => Link::NoCarrier(&one.name),
+            None if !part.is_routed => Link::Missing,
+            Some(_) | None => Link::Ready,
         };
+        let obstacle = self.obstacles.find(part.role, link, order.obstacle.as_deref(), now);
         let claims = self.neighbors.as_ref().map_or(Ok(Vec::new()), |neighbors| claims(host, neighbors))?;
         let seen = Observation {
             is_confirmed: order.is_confirmed,
@@ -169,10 +159,14 @@ impl Entry {
         let actions = self.tenure.step(part, &seen, now);
         let mut is_configured = found.is_some() && !actions.remove;
         if let Some(index) = index.or(found.map(|one| one.index)).filter(|_| actions.add && !is_foreign) {
-            self.failure =
-                host.add(index, addr, part.lifetime).err().map(|e| (now, format!("add the address: {e}")));
-            if self.failure.is_none() && !std::mem::replace(&mut is_configured, true) {
-                info!(%addr, "floating address taken");
+            match host.add(index, addr, part.lifetime) {
+                Ok(()) => {
+                    self.obstacles.added();
+                    if !std::mem::replace(&mut is_configured, true) {
+                        info!(%addr, "floating address taken");
+                    }
+                }
+                Err(e) => self.obstacles.failed(format!("add the address: {e}"), now),
             }
         }
         found.filter(|_| actions.remove).map_or(Ok(()), |found| release(host, found))?;
@@ -193,7 +187,7 @@ impl Entry {
         if self.neighbors.as_ref().map(Neighbors::interface) != interface {
             self.neighbors =
                 interface.map(|one| Neighbors::open(one, addr)).transpose().unwrap_or_else(|e| {
-                    self.failure = Some((now, format!("announce the address: {e}")));
+                    self.obstacles.failed(format!("announce the address: {e}"), now);
                     None
                 });
         }

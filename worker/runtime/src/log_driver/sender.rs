@@ -7,6 +7,7 @@ use std::time::Duration;
 use swarm_sys::lock;
 use swarm_types::container::LogDriver;
 use swarm_types::container::log::Collector;
+use swarm_worker_core::log_delivery::{AFTER_REMOVAL, Attempt, Delivery, STALLED};
 use swarm_worker_shim::config::Forwarding;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -17,16 +18,8 @@ use super::format::{self, Batch, Format};
 use super::queue::Queue;
 use crate::container::DirectoryWatch;
 
-/// Time after the removal of a container from which its remaining lines are dropped.
-const AFTER_REMOVAL: Duration = Duration::from_secs(30);
-/// Shortest and longest pause after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
-/// Time after which a collector that does not accept a batch is reported.
-const STALLED: Duration = Duration::from_secs(10);
 /// Interval at which the log is read without an event. The end of a container causes none.
 const POLL: Duration = Duration::from_secs(1);
-/// Pause after a batch that is not full, so that a busy container causes few large batches.
-const GATHER: Duration = Duration::from_millis(5);
 
 /// The container of a sender, and the receiver of its reports.
 pub(super) trait Source {
@@ -50,8 +43,7 @@ pub(super) struct Sender<S> {
     /// Lines that were read and are not sent yet.
     batch: Batch,
     connection: Option<Connection>,
-    /// Pause after the next failure.
-    pause: Duration,
+    delivery: Delivery,
 }
 
 impl<S: Source> Sender<S> {
@@ -70,7 +62,7 @@ impl<S: Source> Sender<S> {
             format,
             batch,
             connection: None,
-            pause: RETRY.0,
+            delivery: Delivery::default(),
         })
     }
 
@@ -108,8 +100,7 @@ impl<S: Source> Sender<S> {
                 Err(error) => {
                     self.connection = None;
                     self.source.set_error(error.to_string());
-                    sleep(self.pause).await;
-                    self.pause = (self.pause * 2).min(RETRY.1);
+                    sleep(self.delivery.pause_after(Attempt::Failed)).await;
                 }
             }
         }
@@ -141,7 +132,7 @@ impl<S: Source> Sender<S> {
             }
             return Ok(None);
         }
-        let is_full = self.batch.is_full();
+        let attempt = if self.batch.is_full() { Attempt::SentFull } else { Attempt::SentAll };
         {
             // The connection is kept, because a new one would repeat the batch.
             let mut sending = std::pin::pin!(connection.send(&mut self.batch));
@@ -157,10 +148,9 @@ impl<S: Source> Sender<S> {
         lock(&self.queue).commit(None);
         self.source.count(lines.saturating_sub(skipped + refused), refused);
         self.source.set_error(String::new());
-        self.pause = RETRY.0;
-        match is_full {
-            true => tokio::task::yield_now().await,
-            false => sleep(GATHER).await,
+        match self.delivery.pause_after(attempt) {
+            Duration::ZERO => tokio::task::yield_now().await,
+            pause => sleep(pause).await,
         }
         Ok(None)
     }
