@@ -202,16 +202,19 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("tests/bench", 48),
     ("tests/sim", 189),
     ("types", 14),
-    ("worker/agent", 62),
+    ("worker/agent", 59),
     ("worker/archive", 1),
+    ("worker/build", 30),
+    ("worker/image", 56),
     ("worker/network/dns", 185),
     ("worker/network/https", 14),
     ("worker/network/kernel", 7),
     ("worker/network/node", 37),
     ("worker/network/wireguard", 68),
     ("worker/repository", 6),
-    ("worker/runtime", 191),
+    ("worker/runtime", 101),
     ("worker/shim", 29),
+    ("worker/volume", 3),
     ("xtask", 5),
 ];
 
@@ -664,7 +667,7 @@ const DESTRUCTIVE: [&str; 7] = [
     ".remove_snapshots_if(",
 ];
 /// Files of the volume code in `worker`, except for the module `retire`, with such calls: their number, and what they are for.
-const NO_VOLUME_DATA: [(&str, usize, &str); 10] = [
+const NO_VOLUME_DATA: [(&str, usize, &str); 11] = [
     ("runtime/src/executor/volumes/commands.rs", 2, "records of backup commands"),
     ("volume/src/delta.rs", 1, "scratch directory of a mirror"),
     ("volume/src/directory.rs", 1, "a new volume, whose rename fails if the name is taken"),
@@ -675,6 +678,7 @@ const NO_VOLUME_DATA: [(&str, usize, &str); 10] = [
     ("volume/src/snapshot/reuse.rs", 1, "the same, as the start of the next one"),
     ("volume/src/snapshot/take.rs", 1, "links of a snapshot that is being taken"),
     ("volume/src/snapshot/tree.rs", 1, "files of a snapshot that is being taken"),
+    ("volume/src/sys.rs", 1, "the definition of the system call"),
 ];
 
 #[test]

@@ -14,11 +14,13 @@ pub struct Flights<K, T> {
     flying: Mutex<BTreeMap<K, Weak<Landing<T>>>>,
 }
 
-impl<K: Ord + Clone, T: Clone> Flights<K, T> {
-    pub fn new() -> Self {
+impl<K, T> Default for Flights<K, T> {
+    fn default() -> Self {
         Flights { flying: Mutex::new(BTreeMap::new()) }
     }
+}
 
+impl<K: Ord + Clone, T: Clone> Flights<K, T> {
     /// Runs `work`, or waits for a caller that runs it. True if the result is from another caller.
     pub async fn join<F: Future<Output = T>>(&self, key: &K, work: impl FnOnce() -> F) -> (T, bool) {
         let landing = self.board(key);
@@ -53,7 +55,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_works_and_all_have_it() {
-        let (flights, count) = (Flights::<u8, u32>::new(), AtomicU32::new(0));
+        let (flights, count) = (Flights::<u8, u32>::default(), AtomicU32::new(0));
         let work = || async {
             tokio::task::yield_now().await;
             count.fetch_add(1, Ordering::SeqCst) + 1
@@ -65,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_dropped_worker_is_replaced() {
-        let flights = Flights::<u8, u32>::new();
+        let flights = Flights::<u8, u32>::default();
         let mut first = Box::pin(flights.join(&1, std::future::pending::<u32>));
         assert!(futures::poll!(&mut first).is_pending());
         let mut second = Box::pin(flights.join(&1, || async { 7 }));

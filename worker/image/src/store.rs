@@ -145,8 +145,8 @@ impl ImageStore {
             pauses: Pauses::default(),
             looked: Mutex::default(),
             events: event::channel(),
-            pulls: Flights::new(),
-            layer_flights: Flights::new(),
+            pulls: Flights::default(),
+            layer_flights: Flights::default(),
             downloads: Downloads::default(),
             _lock: lock,
         };

@@ -34,7 +34,7 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     pub(super) fn new(images: ImageStore) -> Self {
-        Fetcher { images, others: RwLock::default(), fetches: Flights::new(), turn: Mutex::default() }
+        Fetcher { images, others: RwLock::default(), fetches: Flights::default(), turn: Mutex::default() }
     }
 
     pub(super) fn set_other_nodes(&self, others: Arc<dyn OtherNodes>) {
