@@ -6,7 +6,7 @@
 //! of all that it depends on (`build-cache.json` of the image store).
 //!
 //! This crate starts no container: its caller implements [`Runtime`] for the `RUN` steps, and [`Container`] for a commit. It
-//! reads Dockerfiles ([`dockerfile`]), contexts and the files of steps as root, and trusts none of them.
+//! reads Dockerfiles ([`mod@dockerfile`]), contexts and the files of steps as root, and trusts none of them.
 //!
 //! ```text
 //! build/tmp/<n>/        context and files of one build  }  removed when the daemon starts
