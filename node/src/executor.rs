@@ -89,7 +89,7 @@ fn networks(args: &Args, hostname: &str, shim: &Path) -> Arc<dyn TaskNetworks> {
                 error = text,
                 "no networks: only containers without networks or with the host network can run"
             );
-            let problems = vec![NetworkProblem { subject: "networks".into(), text }];
+            let problems = vec![NetworkProblem { subject: "networks".into(), text, target: None }];
             Arc::new(NoNetworks::because(NetworkStatus { problems, ..NetworkStatus::default() }))
         }
     }

@@ -3,6 +3,7 @@
 //! The only place that reads a reason from the text of a message. It is for programs and stored data of releases up to 0.5.0:
 //! newer messages have the reason as a value. A text may change, but these releases then miss its reason.
 
+use swarm_types::network::set::ClosedTarget;
 use swarm_types::node::NodeReason;
 use swarm_types::task::reason::TaskReason;
 use tonic::Code;
@@ -64,9 +65,40 @@ pub(crate) fn is_removed(error: &str) -> bool {
     error.starts_with("this node was removed from the swarm:")
 }
 
+/// Returns the task in the text of a network problem, if it does not listen on a target port.
+pub(crate) fn closed_target(text: &str) -> Option<ClosedTarget> {
+    let (_, rest) = text.strip_prefix("leads to ")?.split_once(" of ")?;
+    let (task, why) = rest.split_once(", ")?;
+    let open_port = || why.split_once("; it listens on ")?.1.split_once(':')?.0.parse().ok();
+    Some(ClosedTarget { task: task.to_owned(), open_port: open_port() })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_closed_target_is_read_from_the_text_only_without_the_field() {
+        use swarm_types::network::set::NetworkProblem;
+
+        let closed = |open_port| ClosedTarget { task: "web.1".into(), open_port };
+        for (text, target) in [
+            (
+                "leads to 80 of web.1, where nothing listens; it listens on 81: publish that port",
+                Some(closed(Some(81))),
+            ),
+            (
+                "leads to 80 of web.1, where nothing listens; it listens on 81, 82: publish that port",
+                Some(closed(None)),
+            ),
+            ("is held by nginx", None),
+        ] {
+            let released = crate::v1::NetworkProblem { text: text.into(), ..Default::default() };
+            assert_eq!(NetworkProblem::from(released).target, target, "{text}");
+            let current = NetworkProblem { subject: String::new(), text: "any words".into(), target };
+            assert_eq!(NetworkProblem::from(crate::v1::NetworkProblem::from(&current)), current);
+        }
+    }
 
     /// The texts as the released versions write them.
     #[test]

@@ -147,7 +147,8 @@ fn nodes() {
     let site = |kind, net: &str| SitePrefix { kind, net: net.parse().unwrap() };
     node.description.network.site =
         vec![site(SiteKind::Address, "192.168.0.1/24"), site(SiteKind::Resolver, "192.168.0.53/32")];
-    let problem = v1::NetworkProblem { subject: "port 8080/tcp".into(), text: "held by nginx".into() };
+    let problem =
+        v1::NetworkProblem { subject: "port 8080/tcp".into(), text: "held by nginx".into(), target: None };
     let object = inspect::node(&node, None, std::slice::from_ref(&problem));
     let sheet = pretty::node(&node, None, &[problem], Timestamp(0));
     let (from, to) = (sheet.find("Network:").unwrap(), sheet.find("Platform:").unwrap());

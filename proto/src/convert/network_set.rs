@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::network::set::{
-    NetworkChange, NetworkDifference, NetworkPart, NetworkProblem, NetworksMessage, Peer, SelfPart,
-    ServiceEndpoint, TaskEndpoint,
+    ClosedTarget, NetworkChange, NetworkDifference, NetworkPart, NetworkProblem, NetworksMessage, Peer,
+    SelfPart, ServiceEndpoint, TaskEndpoint,
 };
 use swarm_types::task::assignment::AssignmentsKind;
 
@@ -333,13 +333,24 @@ impl TryFrom<v1::ServiceEndpoint> for ServiceEndpoint {
 
 impl From<&NetworkProblem> for v1::NetworkProblem {
     fn from(p: &NetworkProblem) -> Self {
-        v1::NetworkProblem { subject: p.subject.clone(), text: p.text.clone() }
+        let target = p.target.as_ref().map(|target| v1::ClosedTarget {
+            task: target.task.clone(),
+            open_port: target.open_port.map_or(0, u32::from),
+        });
+        v1::NetworkProblem { subject: p.subject.clone(), text: p.text.clone(), target }
     }
 }
 
 impl From<v1::NetworkProblem> for NetworkProblem {
     fn from(p: v1::NetworkProblem) -> Self {
-        NetworkProblem { subject: p.subject, text: p.text }
+        let target = match p.target {
+            Some(v1::ClosedTarget { task, open_port }) => Some(ClosedTarget {
+                task,
+                open_port: u16::try_from(open_port).ok().filter(|port| *port != 0),
+            }),
+            None => crate::released_text::closed_target(&p.text),
+        };
+        NetworkProblem { subject: p.subject, text: p.text, target }
     }
 }
 

@@ -34,7 +34,7 @@ fn networks_come_back_the_same() {
         let message = NetworksMessage { kind, results_in: 4, changes: network_changes() };
         assert_eq!(NetworksMessage::try_from(v1::Networks::from(&message)).unwrap(), message);
     }
-    let problem = NetworkProblem { subject: "port 80/tcp".into(), text: "taken".into() };
+    let problem = NetworkProblem { subject: "port 80/tcp".into(), text: "taken".into(), target: None };
     assert_eq!(NetworkProblem::from(v1::NetworkProblem::from(&problem)), problem);
     let [place, what, how] = ["host", "route", "missing"].map(String::from);
     let difference = NetworkDifference { place, what, how };

@@ -4545,6 +4545,19 @@ pub struct NetworkProblem {
     /// Description for users.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
+    /// Set if a task does not listen on the port to which a published port or a domain leads. Before 0.6.0, only `text` says so.
+    #[prost(message, optional, tag = "1450")]
+    pub target: ::core::option::Option<ClosedTarget>,
+}
+/// A task that does not listen on a target port.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClosedTarget {
+    /// Name of the task.
+    #[prost(string, tag = "1")]
+    pub task: ::prost::alloc::string::String,
+    /// Port on which it listens instead. 0 unless there is exactly one.
+    #[prost(uint32, tag = "2")]
+    pub open_port: u32,
 }
 /// A difference between a node's intended network configuration and its kernel. The fields are text for users.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -352,7 +352,7 @@ async fn what_a_node_reports_is_cut_before_managers_keep_it() {
     };
     let session_id = registered.session_id;
 
-    let problems = vec![v1::NetworkProblem { subject: "firewall".into(), text: large() }];
+    let problems = vec![v1::NetworkProblem { subject: "firewall".into(), text: large(), target: None }];
     let report =
         v1::UpdateNetworkStatusRequest { session_id: session_id.clone(), problems, ..Default::default() };
     w2.client.update_network_status(report).await.unwrap();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-pub use self::report::{NetworkDifference, NetworkProblem, NetworkReport};
+pub use self::report::{ClosedTarget, NetworkDifference, NetworkProblem, NetworkReport};
 use crate::domain::acme::DomainCertificates;
 use crate::domain::{Domain, is_port_of_domains};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};

@@ -194,7 +194,7 @@ mod tests {
         NetworksMessage { kind, results_in: applies_to + 1, changes: vec![] }
     }
     fn problem(text: &str) -> NetworkStatus {
-        let problem = NetworkProblem { subject: "port".into(), text: text.into() };
+        let problem = NetworkProblem { subject: "port".into(), text: text.into(), target: None };
         NetworkStatus { problems: vec![problem], ..NetworkStatus::default() }
     }
 

@@ -31,8 +31,11 @@ mod tests {
 
     #[test]
     fn open_ports_are_named_with_their_node() {
-        let problem =
-            |subject: &str| NetworkProblem { subject: subject.into(), text: "80/tcp would close".into() };
+        let problem = |subject: &str| NetworkProblem {
+            subject: subject.into(),
+            text: "80/tcp would close".into(),
+            target: None,
+        };
         let problems = vec![problem("tunnel"), problem(OPEN_PORTS)];
         let check = NodeNetworkCheck { node_name: "w1".into(), problems, ..NodeNetworkCheck::default() };
         assert_eq!(

@@ -108,8 +108,11 @@ mod tests {
             how: "missing".into(),
         }];
         let mut blocked = node("m1");
-        blocked.problems =
-            vec![NetworkProblem { subject: "port 8080/tcp".into(), text: "held by nginx (pid 12)".into() }];
+        blocked.problems = vec![NetworkProblem {
+            subject: "port 8080/tcp".into(),
+            text: "held by nginx (pid 12)".into(),
+            target: None,
+        }];
         let mut silent = node("w2");
         silent.error = "no answer within 5s".into();
         let all = || vec![differs.clone(), silent.clone(), blocked.clone()];

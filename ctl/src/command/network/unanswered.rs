@@ -86,11 +86,20 @@ mod tests {
     #[test]
     fn only_of_this_service_and_not_too_many() {
         let node = |tasks: &[&str]| {
-            let problem =
-                |task: &&str| NetworkProblem::of_target("80/tcp", 8080, task, "where nothing listens");
+            let problem = |task: &&str| {
+                NetworkProblem::of_target(
+                    "80/tcp",
+                    8080,
+                    swarm_types::network::set::ClosedTarget { task: (*task).into(), open_port: None },
+                    "where nothing listens",
+                )
+            };
             let mut problems: Vec<_> = tasks.iter().map(problem).collect();
-            problems
-                .push(NetworkProblem { subject: "port 80/tcp".into(), text: "a program keeps it".into() });
+            problems.push(NetworkProblem {
+                subject: "port 80/tcp".into(),
+                text: "a program keeps it".into(),
+                target: None,
+            });
             let network_problems = problems.iter().map(Into::into).collect();
             NodeEntry { network_problems, ..NodeEntry::default() }
         };
@@ -110,7 +119,10 @@ mod tests {
         let node = |name: &str| {
             let mut node = swarm_types::node::Node::default();
             node.description.hostname = name.into();
-            let problem = NetworkProblem { subject: "firewall".into(), text: "chain f drops: …".into() };
+            let problem =
+                NetworkProblem {
+                    subject: "firewall".into(), text: "chain f drops: …".into(), target: None
+                };
             NodeEntry {
                 node: Some((&node).into()),
                 network_problems: vec![(&problem).into()],

@@ -57,23 +57,23 @@ pub(crate) fn warnings(view: &View, network: &Network) -> Vec<String> {
 
 /// Returns the problems of a node whose host uses prefixes that networks of the cluster hide, by name of the network.
 pub fn problems<'a>(networks: impl Iterator<Item = &'a Network>, node: &Node) -> Vec<NetworkProblem> {
-    let mut problems: Vec<NetworkProblem> = networks
-        .flat_map(|network| of_its_own(network).map(move |subnet| (network, subnet)))
-        .filter_map(|(network, subnet)| {
-            let hidden: Vec<SitePrefix> = hidden(node, &subnet).collect();
-            let name = &network.spec.annotations.name;
-            let flag = if network.spec.ingress { "--ingress --subnet" } else { "--subnet" };
-            (!hidden.is_empty()).then(|| NetworkProblem {
+    let mut problems: Vec<NetworkProblem> =
+        networks
+            .flat_map(|network| of_its_own(network).map(move |subnet| (network, subnet)))
+            .filter_map(|(network, subnet)| {
+                let hidden: Vec<SitePrefix> = hidden(node, &subnet).collect();
+                let name = &network.spec.annotations.name;
+                let flag = if network.spec.ingress { "--ingress --subnet" } else { "--subnet" };
+                (!hidden.is_empty()).then(|| NetworkProblem {
                 subject: format!("network {name}"),
                 text: format!(
                     "its subnet {subnet} hides {} of this host: {}; run `network rm {name}` and recreate it \
                      with `network create {flag} …`",
                     site::in_words(&hidden),
                     who(network, "this host")
-                ),
+                ), target: None })
             })
-        })
-        .collect();
+            .collect();
     problems.sort();
     problems
 }

@@ -12,22 +12,33 @@ pub struct NetworkProblem {
     pub subject: String,
     /// Problem, reason and remedy.
     pub text: String,
+    /// The task, if the problem is that it does not listen on a target port. The node itself works then.
+    pub target: Option<ClosedTarget>,
+}
+
+/// A task that does not listen on the port to which a published port or a domain leads.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClosedTarget {
+    /// Name of the task.
+    pub task: String,
+    /// Port on which it listens instead, if there is exactly one.
+    pub open_port: Option<u16>,
 }
 
 impl NetworkProblem {
     const PEER: &str = "way to node ";
-    const TARGET: &str = "leads to ";
     const DOMAIN: &str = "domain ";
 
     /// Creates the problem of a published port (`8080/tcp`) that leads to a port of a task on which nothing listens.
     /// `why`: the program that listens elsewhere instead, and where.
-    pub fn of_target(port: &str, target: u16, task: &str, why: &str) -> Self {
-        Self { subject: format!("port {port}"), text: format!("{}{target} of {task}, {why}", Self::TARGET) }
+    pub fn of_target(port: &str, target: u16, closed: ClosedTarget, why: &str) -> Self {
+        let text = format!("leads to {target} of {}, {why}", closed.task);
+        Self { subject: format!("port {port}"), text, target: Some(closed) }
     }
 
     /// Creates the same problem for a domain, and for the other domains of its service with that port.
-    pub fn of_domain(domain: &Domain, target: u16, task: &str, why: &str) -> Self {
-        Self { subject: format!("{}{domain}", Self::DOMAIN), ..Self::of_target("", target, task, why) }
+    pub fn of_domain(domain: &Domain, target: u16, closed: ClosedTarget, why: &str) -> Self {
+        Self { subject: format!("{}{domain}", Self::DOMAIN), ..Self::of_target("", target, closed, why) }
     }
 
     /// Returns the domain of such a problem, as users write it.
@@ -51,18 +62,17 @@ impl NetworkProblem {
 
     /// Returns the task of such a problem: its program listens elsewhere, and the node works.
     pub fn target_task(&self) -> Option<&str> {
-        let (_, rest) = self.text.strip_prefix(Self::TARGET)?.split_once(" of ")?;
-        Some(rest.split_once(", ")?.0)
+        Some(&self.target.as_ref()?.task)
     }
 
     /// Returns the port on which that task listens instead, if there is exactly one.
     pub fn open_port(&self) -> Option<u16> {
-        self.text.split_once("; it listens on ")?.1.split_once(':')?.0.parse().ok()
+        self.target.as_ref()?.open_port
     }
 
     /// Creates a problem of the connection to another node.
     pub fn of_way_to(node: NodeId, text: String) -> Self {
-        Self { subject: format!("{}{node}", Self::PEER), text }
+        Self { subject: format!("{}{node}", Self::PEER), text, target: None }
     }
 
     /// Returns the other node of such a problem. While that node is down, the problem can be ignored.

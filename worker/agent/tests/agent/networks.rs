@@ -97,7 +97,8 @@ async fn a_gap_is_closed_by_a_new_session() {
 async fn problems_keys_and_differences_are_told() {
     let world = World::new().await;
     let fake = world.executor.fake_networks();
-    let problem = NetworkProblem { subject: "port 80/tcp".into(), text: "is held by nginx".into() };
+    let problem =
+        NetworkProblem { subject: "port 80/tcp".into(), text: "is held by nginx".into(), target: None };
     fake.change_status(|status| {
         status.description.keys = vec!["old".into()];
         status.problems.push(problem.clone());

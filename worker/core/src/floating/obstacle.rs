@@ -116,8 +116,11 @@ mod tests {
 
     #[test]
     fn only_problems_that_keep_clients_out_count() {
-        let problem =
-            |subject: &str, text: &str| NetworkProblem { subject: subject.into(), text: text.into() };
+        let problem = |subject: &str, text: &str| NetworkProblem {
+            subject: subject.into(),
+            text: text.into(),
+            target: None,
+        };
         for (subject, counts) in
             [("https", true), ("firewall", true), ("kernel", true), ("port 80/tcp", false)]
         {

@@ -280,7 +280,7 @@ impl Forwarder {
         let upstreams = lock(&self.upstreams);
         let (at, text) = upstreams.failed.as_ref()?;
         let is_recent = now.duration_since(*at) < KEEP_PROBLEM;
-        is_recent.then(|| NetworkProblem { subject: "resolver".into(), text: text.clone() })
+        is_recent.then(|| NetworkProblem { subject: "resolver".into(), text: text.clone(), target: None })
     }
 }
 

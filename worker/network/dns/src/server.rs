@@ -180,6 +180,7 @@ impl Server {
                      why it sends so many",
                     self.handler.settings.questions_per_second
                 ),
+                target: None,
             });
         }
         problems.sort();

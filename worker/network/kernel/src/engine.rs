@@ -217,7 +217,7 @@ impl Engine {
                     let file = self.folder.open(place, &self.home);
                     if let Err(err) = file.and_then(|file| self.enter_room(place, file)) {
                         let text = format!("create the network namespace {}: {err}", path.display());
-                        let problem = NetworkProblem { subject: place.to_string(), text };
+                        let problem = NetworkProblem { subject: place.to_string(), text, target: None };
                         self.unmade.insert(place, problem);
                         continue;
                     }
@@ -320,7 +320,7 @@ impl Engine {
             }
             if let Err(err) = self.folder.remove(place) {
                 let text = format!("remove the network namespace: {err}");
-                self.unmade.insert(place, NetworkProblem { subject: place.to_string(), text });
+                self.unmade.insert(place, NetworkProblem { subject: place.to_string(), text, target: None });
             }
         }
     }

@@ -366,7 +366,7 @@ fn forwarded(what: &str, lost: &str, cure: &str) -> NetworkProblem {
 }
 
 fn problem(text: String) -> NetworkProblem {
-    NetworkProblem { subject: "firewall".into(), text }
+    NetworkProblem { subject: "firewall".into(), text, target: None }
 }
 
 /// True if a rule of the table refers to a device.

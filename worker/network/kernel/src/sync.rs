@@ -40,7 +40,8 @@ impl Outcome {
 
     pub(crate) fn problems(&self, netns: &Netns) -> Vec<NetworkProblem> {
         let subject = netns.place.to_string();
-        let problem = |text: &String| NetworkProblem { subject: subject.clone(), text: text.clone() };
+        let problem =
+            |text: &String| NetworkProblem { subject: subject.clone(), text: text.clone(), target: None };
         self.failed.iter().map(problem).collect()
     }
 }

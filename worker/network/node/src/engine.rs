@@ -417,7 +417,7 @@ impl Engine {
         self.broken = applied.err().map(|e| {
             let text = chain(&e);
             warn!(error = text, "networks cannot be configured in the kernel");
-            NetworkProblem { subject: "kernel".into(), text }
+            NetworkProblem { subject: "kernel".into(), text, target: None }
         });
     }
 

@@ -298,6 +298,7 @@ fn problem(error: &io::Error) -> NetworkProblem {
     NetworkProblem {
         subject: "https".into(),
         text: format!("service domains are not served on this node: {}", chain(error)),
+        target: None,
     }
 }
 

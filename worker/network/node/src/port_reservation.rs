@@ -133,7 +133,7 @@ fn problem(key: &PortKey, holder: &Holder, error: &io::Error) -> NetworkProblem 
         ),
         _ => format!("cannot be reserved for service `{service}`: {error}"),
     };
-    NetworkProblem { subject: format!("port {key}"), text }
+    NetworkProblem { subject: format!("port {key}"), text, target: None }
 }
 
 /// True if the kernel does not support the protocol.

@@ -138,7 +138,7 @@ impl Resolver {
                         "cannot listen on {:?}: {e}: DNS queries to that address are not answered",
                         now.1
                     );
-                    self.failed.insert(location, NetworkProblem { subject, text });
+                    self.failed.insert(location, NetworkProblem { subject, text, target: None });
                 }
             }
         }

@@ -224,7 +224,7 @@ impl Keeper {
         let texts = failed.chain(self.refused.clone());
         let silent =
             self.silent.values().map(|peer| reachability::problem(peer, "encrypted", peer.tunnel_port));
-        texts.map(|text| NetworkProblem { subject: "tunnel".into(), text }).chain(silent)
+        texts.map(|text| NetworkProblem { subject: "tunnel".into(), text, target: None }).chain(silent)
     }
 }
 

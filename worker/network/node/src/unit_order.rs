@@ -28,8 +28,7 @@ pub(crate) async fn problem(own: Option<IpAddr>) -> Option<NetworkProblem> {
         text: format!(
             "{unit} can stop before swarmd at a shutdown, so that tasks and standby copies are not handed over: run \
              `systemctl edit swarmd`, and add `After={unit}` under `[Unit]`"
-        ),
-    })
+        ), target: None })
 }
 
 /// True if both units are active, and the first is not ordered after the second. `shown`: their properties.

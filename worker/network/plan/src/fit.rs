@@ -66,7 +66,7 @@ fn problem(network: &NetworkPart, most: u32, has_ipv4: bool) -> NetworkProblem {
         "IPv6 needs an MTU of {LEAST_V6} bytes, but the smallest link between the nodes allows only {most} \
          for this network: {so}; raise the MTU of the nodes' devices, or create the network encrypted"
     );
-    NetworkProblem { subject: format!("network {}", network.name), text }
+    NetworkProblem { subject: format!("network {}", network.name), text, target: None }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use swarm_types::domain::Domain;
 use swarm_types::network::endpoint::{Listener, Port, Protocol};
-use swarm_types::network::set::{NetworkProblem, TaskEndpoint};
+use swarm_types::network::set::{ClosedTarget, NetworkProblem, TaskEndpoint};
 
 use super::port::PortKey;
 
@@ -29,8 +29,14 @@ pub fn unanswered(
 ) -> Vec<NetworkProblem> {
     let problem = |port: &Port| {
         let key = PortKey::of(port).filter(|_| port.protocol != Protocol::Sctp)?;
-        let why = why_closed((port.protocol, port.target), addrs, listeners, "publish that port")?;
-        Some(NetworkProblem::of_target(&key.to_string(), port.target, task, &why))
+        let Closed { why, open_port } =
+            closed((port.protocol, port.target), addrs, listeners, "publish that port")?;
+        Some(NetworkProblem::of_target(
+            &key.to_string(),
+            port.target,
+            ClosedTarget { task: task.to_owned(), open_port },
+            &why,
+        ))
     };
     ports.iter().filter_map(problem).collect()
 }
@@ -57,19 +63,31 @@ pub fn unanswered_domains(
     listeners: &BTreeSet<Listener>,
 ) -> Vec<NetworkProblem> {
     let problem = |(port, domain): (&u16, &Domain)| {
-        let why = why_closed((Protocol::Tcp, *port), addrs, listeners, "give the domain that port")?;
-        Some(NetworkProblem::of_domain(domain, *port, task, &why))
+        let Closed { why, open_port } =
+            closed((Protocol::Tcp, *port), addrs, listeners, "give the domain that port")?;
+        Some(NetworkProblem::of_domain(
+            domain,
+            *port,
+            ClosedTarget { task: task.to_owned(), open_port },
+            &why,
+        ))
     };
     targets.iter().filter_map(problem).collect()
 }
 
+/// What a program does instead of listening on a port.
+struct Closed {
+    why: String,
+    open_port: Option<u16>,
+}
+
 /// Returns where the program listens instead of a port; none if the port is open. `remedy`: for another port.
-fn why_closed(
+fn closed(
     (protocol, target): (Protocol, u16),
     addrs: &[IpAddr],
     listeners: &BTreeSet<Listener>,
     remedy: &str,
-) -> Option<String> {
+) -> Option<Closed> {
     let answers = |listener: &&Listener| addrs.iter().any(|addr| listener.is_at(*addr));
     let of_it = || listeners.iter().filter(|listener| listener.protocol == protocol);
     let at_target = || of_it().filter(|listener| listener.port == target);
@@ -79,7 +97,8 @@ fn why_closed(
     let elsewhere = at_target().map(|listener| listener.addr).collect::<BTreeSet<_>>();
     let others = of_it().filter(answers).map(|listener| listener.port);
     let others = others.filter(|port| *port < FIRST_EPHEMERAL).collect::<BTreeSet<_>>();
-    Some(match (elsewhere.is_empty(), others.is_empty()) {
+    let open_port = others.first().copied().filter(|_| elsewhere.is_empty() && others.len() == 1);
+    let why = match (elsewhere.is_empty(), others.is_empty()) {
         (false, _) => {
             format!(
                 "where it listens on {} only: configure its program to listen on all addresses",
@@ -88,7 +107,8 @@ fn why_closed(
         }
         (true, false) => format!("where nothing listens; it listens on {}: {remedy}", list(&others)),
         (true, true) => "where nothing listens".to_owned(),
-    })
+    };
+    Some(Closed { why, open_port })
 }
 
 fn list<T: ToString>(all: &BTreeSet<T>) -> String {
@@ -101,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_only_open_port_is_read_back_from_a_problem() {
+    fn the_only_open_port_is_part_of_a_problem() {
         let open_port = |addrs: &[&str]| {
             let listener = |addr: &&str| {
                 let addr: std::net::SocketAddr = addr.parse().unwrap();

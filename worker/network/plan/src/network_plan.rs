@@ -229,7 +229,11 @@ impl NetworkPlan {
     pub(crate) fn problems(&self, ground: &Underlay, problems: &mut Vec<NetworkProblem>) {
         let Some(network) = &self.network else { return };
         let mut report = |text: String| {
-            problems.push(NetworkProblem { subject: format!("network {}", network.name), text });
+            problems.push(NetworkProblem {
+                subject: format!("network {}", network.name),
+                text,
+                target: None,
+            });
         };
         if !ground.facts.ipv6 && network.subnets.iter().any(|(net, _)| Version::of(net.addr()) == Version::V6)
         {

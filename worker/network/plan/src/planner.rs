@@ -202,6 +202,7 @@ impl Planner {
             .map(|(key, wants, has)| NetworkProblem {
                 subject: format!("port {key}"),
                 text: format!("wanted by service `{}`, held by service `{}`", wants.name, has.name),
+                target: None,
             })
             .collect();
         let old = self.planned.plan.namespaces.get(&Place::Host);

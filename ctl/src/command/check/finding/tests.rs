@@ -141,7 +141,7 @@ fn a_node_that_is_down_or_silent() {
     down.nodes[4].machine = Err(NoMachine::Down);
     // The others cannot reach it, which is no further problem.
     check(&mut down, "w1").problems =
-        vec![Problem { subject: "way to node w2".into(), text: "silent".into() }];
+        vec![Problem { subject: "way to node w2".into(), text: "silent".into(), target: None }];
     check(&mut down, "w2").error = "the node is down".into();
     assert!(only_complaint(&down).starts_with("nodes w2: Down (start it"), "{:?}", complaints(&down));
     assert!(only_complaint(&down).contains("open TCP port 2377 on the managers"));
@@ -248,7 +248,7 @@ fn a_silent_peer_is_found_by_its_name() {
     let mut cut = five();
     cut.nodes[4].node.description.hostname = "edge".into();
     check(&mut cut, "w1").problems =
-        vec![Problem { subject: "way to node edge".into(), text: "silent".into() }];
+        vec![Problem { subject: "way to node edge".into(), text: "silent".into(), target: None }];
     assert_eq!(only_complaint(&cut), "ports w1: path to edge: silent ()");
 }
 
@@ -256,9 +256,13 @@ fn a_silent_peer_is_found_by_its_name() {
 fn ports_and_networks() {
     let mut troubled = five();
     check(&mut troubled, "w1").problems = vec![
-        Problem { subject: "port 80/tcp".into(), text: "held by nginx (pid 12)".into() },
-        Problem { subject: "way to node w2".into(), text: "10.0.0.5:4790/udp does not answer".into() },
-        Problem { subject: "network front".into(), text: "no room".into() },
+        Problem { subject: "port 80/tcp".into(), text: "held by nginx (pid 12)".into(), target: None },
+        Problem {
+            subject: "way to node w2".into(),
+            text: "10.0.0.5:4790/udp does not answer".into(),
+            target: None,
+        },
+        Problem { subject: "network front".into(), text: "no room".into(), target: None },
     ];
     check(&mut troubled, "m1").differences =
         vec![NetworkDifference { place: "host".into(), what: "route x".into(), how: "missing".into() }];
@@ -362,7 +366,8 @@ fn a_manager_that_does_not_start_on_a_node_that_works() {
 #[test]
 fn ports_that_would_close_are_named_and_a_skipped_rule_fails() {
     let mut cluster = five();
-    let problem = |subject: &str, text: &str| Problem { subject: subject.into(), text: text.into() };
+    let problem =
+        |subject: &str, text: &str| Problem { subject: subject.into(), text: text.into(), target: None };
     check(&mut cluster, "w1").problems.push(problem(OPEN_PORTS, "5432/tcp would close"));
     assert_eq!(complaints(&cluster), Vec::<String>::new());
     let named: Vec<Finding> = findings(&cluster).into_iter().filter(|f| f.found.contains("5432")).collect();

@@ -435,9 +435,17 @@ mod tests {
         let nodes = [node("m1", 1, "3"), node("w1", 2, "fast"), node("w2", 3, "1")];
         let mut networks = [network("front", "front", false), network("ingress", "ingress", true)];
         networks[1].subnets = vec![subnet("10.255.0.0/16"), subnet("fd53:255::/64")];
-        let held = NetworkProblem { subject: "port 8080/tcp".into(), text: "a program keeps it".into() };
-        let unanswered =
-            NetworkProblem::of_target("8080/tcp", 80, "web.2", "where nothing listens; it listens on 81");
+        let held = NetworkProblem {
+            subject: "port 8080/tcp".into(),
+            text: "a program keeps it".into(),
+            target: None,
+        };
+        let unanswered = NetworkProblem::of_target(
+            "8080/tcp",
+            80,
+            swarm_types::network::set::ClosedTarget { task: "web.2".into(), open_port: Some(81) },
+            "where nothing listens; it listens on 81",
+        );
         let problems = match number {
             8080 if service.id.as_str() == "held" => vec![("w1".into(), held)],
             8080 if service.id.as_str() == "mistaken" => vec![("w1".into(), unanswered)],

@@ -237,6 +237,8 @@ fn each_remedy_helps_in_each_planted_case() {
 #[test]
 fn a_wrong_port_gets_the_open_one_unless_that_would_drop_rules() {
     const WHY: &str = "where nothing listens; it listens on 80: use that port";
+    let closed =
+        |task: &str| swarm_types::network::set::ClosedTarget { task: task.into(), open_port: Some(80) };
     let steps = |domains: &[&str], is_restricted: bool| {
         let world = Testbed::new(&[]);
         let mut service = Service { spec: web().build(), ..Service::default() };
@@ -244,8 +246,8 @@ fn a_wrong_port_gets_the_open_one_unless_that_would_drop_rules() {
         service.spec.endpoint.ports =
             vec![Port { published: 8000, target: 81, is_restricted, ..Port::default() }];
         let of_task = |task| match service.spec.domains.first() {
-            Some(domain) => NetworkProblem::of_domain(domain, 81, task, WHY),
-            None => NetworkProblem::of_target("8000/tcp", 81, task, WHY),
+            Some(domain) => NetworkProblem::of_domain(domain, 81, closed(task), WHY),
+            None => NetworkProblem::of_target("8000/tcp", 81, closed(task), WHY),
         };
         let problems = ["web.1", "web.2"].map(of_task);
         let query = Query { view: &world.view(), now: world.now, reported: &|_| None, problems: &problems };

@@ -195,6 +195,9 @@ pub fn report(mut sent: NetworkReport) -> Result<NetworkReport, TooLarge> {
     for problem in &mut sent.problems {
         cut(&mut problem.subject);
         cut(&mut problem.text);
+        if let Some(target) = &mut problem.target {
+            cut(&mut target.task);
+        }
     }
     Ok(sent)
 }

@@ -128,7 +128,7 @@ impl Engine {
             let full = netns.full_at.is_some_and(|at| now.duration_since(at) < KEEP_FULL);
             if let Some(text) = load.complaint(full) {
                 let text = format!("{}: {text}", place);
-                self.general.push(NetworkProblem { subject: "conntrack".into(), text });
+                self.general.push(NetworkProblem { subject: "conntrack".into(), text, target: None });
             }
             netns.dropped = Some(load.dropped);
         }

@@ -101,6 +101,7 @@ pub(super) fn decide(rules: &LowTables, host: &Host) -> (Vec<Table>, Vec<Network
     let open = |(chain, ports): (&str, String)| NetworkProblem {
         subject: OPEN_PORTS.into(),
         text: format!("{ports} would close, for the clients that {chain} drops"),
+        target: None,
     };
     let skipped = |(rule, ports): (&str, String)| {
         problem(format!(

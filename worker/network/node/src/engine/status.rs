@@ -37,6 +37,7 @@ impl Engine {
                 "this node has not received its network {} from a manager within 5 s",
                 network.short()
             ),
+            target: None,
         })
     }
 

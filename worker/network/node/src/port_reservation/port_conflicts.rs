@@ -119,7 +119,7 @@ impl PortConflicts {
              port",
             holder.name
         );
-        Some(NetworkProblem { subject: format!("port {key}"), text })
+        Some(NetworkProblem { subject: format!("port {key}"), text, target: None })
     }
 
     fn text(&self) -> String {

@@ -93,7 +93,11 @@ fn a_message_that_is_refused_is_not_sent_again_and_is_seen() {
 #[test]
 fn a_node_that_does_not_serve_its_clients_is_an_alert() {
     let mut trial = Trial::new();
-    let problem = |subject: &str, text: &str| NetworkProblem { subject: subject.into(), text: text.into() };
+    let problem = |subject: &str, text: &str| NetworkProblem {
+        subject: subject.into(),
+        text: text.into(),
+        target: None,
+    };
     let hidden = problem("network app", "its subnet hides a route of this host");
     trial.measured.network_problems = [("w1".into(), vec![hidden.clone()])].into();
     trial.pass(HOUR);

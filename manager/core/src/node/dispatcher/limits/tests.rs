@@ -118,11 +118,13 @@ fn texts_of_a_task_are_cut_and_the_rest_has_limits() {
 
 #[test]
 fn a_report_of_networks_is_cut_and_its_description_has_limits() {
-    let problem = || NetworkProblem { subject: large(), text: large() };
+    let target = || Some(swarm_types::network::set::ClosedTarget { task: large(), open_port: None });
+    let problem = || NetworkProblem { subject: large(), text: large(), target: target() };
     let sent = NetworkReport { applied: 1, problems: vec![problem(), problem()], description: None };
     let taken = report(sent.clone()).unwrap();
     assert!(taken.problems.iter().all(|p| p.subject.len() + p.text.len() < 3 * TEXT));
-    let short = NetworkProblem { subject: "port".into(), text: String::new() };
+    assert!(taken.problems.iter().all(|p| p.target_task().unwrap().len() < 2 * TEXT));
+    let short = NetworkProblem { subject: "port".into(), text: String::new(), target: None };
     let many = NetworkReport { problems: repeat_n(short, 5000).collect(), ..sent.clone() };
     assert_eq!(report(many).unwrap().problems.len(), PROBLEMS);
     let keys = NetworkDescription { keys: vec![large()], ..NetworkDescription::default() };
