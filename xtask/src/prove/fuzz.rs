@@ -38,7 +38,7 @@ pub(super) const PROOFS: &[Proof] = &[
     Proof {
         name: "fuzz/dockerfile",
         about: "Dockerfiles",
-        run: |_, name| run(name, "worker/runtime/src/dockerfile"),
+        run: |_, name| run(name, "worker/build/src/dockerfile"),
     },
     Proof { name: "fuzz/stack", about: "stack files", run: |_, name| run(name, "stack/src") },
     Proof {
