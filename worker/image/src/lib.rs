@@ -53,13 +53,11 @@ pub mod view;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-#[cfg(feature = "testing")]
-pub use compression::Compression;
-
 pub use archive::JSON_MAX;
 pub use auth::RegistryAuth;
 pub use build_cache::StepUses;
 pub use built::is_archive;
+pub use compression::Compression;
 pub use config::ImageConfig;
 pub use details::Usage;
 pub use digest::{Digest, DigestError};
