@@ -212,7 +212,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/node", 37),
     ("worker/network/wireguard", 68),
     ("worker/repository", 6),
-    ("worker/runtime", 101),
+    ("worker/runtime", 97),
     ("worker/shim", 29),
     ("worker/volume", 3),
     ("xtask", 5),

@@ -1,6 +1,6 @@
 //! Layers and archives made for tests.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue panics")]
 
 use std::io::Write;
 

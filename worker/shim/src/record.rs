@@ -70,7 +70,7 @@ pub struct Started {
     pub started_at_ms: u64,
 }
 
-/// Reason why a container did not start, or did not end by itself. The message beside it is for users, and may change.
+/// Reason why a container did not start, or was killed. The message beside it is for users, and may change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {

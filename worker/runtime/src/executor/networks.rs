@@ -74,10 +74,10 @@ impl NodeNetworks {
         let Some(namespace) = &links.namespace else { return Ok((resolvers, given)) };
         // The container is on the node's own networks by now.
         for attachment in task.spec.networks.iter().filter(|place| !is_of_node(place.network)) {
-            let wish = Connect::of(task, attachment, namespace.clone());
+            let request = Connect::of(task, attachment, namespace.clone());
             // Removes a connection that an earlier run has left; usually there is none.
-            let _gone = self.service.disconnect(wish.network.clone(), wish.name.clone()).await;
-            let connected = match self.service.connect(wish).await {
+            let _gone = self.service.disconnect(request.network.clone(), request.name.clone()).await;
+            let connected = match self.service.connect(request).await {
                 Ok(connected) => connected,
                 Err(e) => {
                     // The container holds its ports and addresses only while it runs.
