@@ -97,6 +97,14 @@ impl Daemon {
             done = timeout(DEADLINE, read) => done.expect("the work ends"),
             () = raise_priority => {}
         }
+        drop(process);
+        // The process may still be exiting, and its control group is then removed in the background.
+        let removed = async {
+            while self.cgroups.controllers.ids(&self.cgroups.parent).contains(&group) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(DEADLINE, removed).await.expect("the control group is removed");
         messages
     }
 
