@@ -1,11 +1,13 @@
 //! `swarmctl`: converts flags to API requests, and answers to text. Uses only information from the API.
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
+mod arguments;
 mod client;
 mod command;
 mod container;
 mod docker;
 mod docker_api;
+mod docker_line;
 mod docker_name;
 mod endpoint;
 mod error;
@@ -36,14 +38,14 @@ pub fn main() -> ExitCode {
     let mut words: Vec<_> = std::env::args_os().collect();
     let mut docker = None;
     if docker_name::is_docker(&words) {
-        match docker_name::converted(&words, &|name| std::env::var_os(name)) {
-            docker_name::Line::Words(converted, called) => (words, docker) = (converted, Some(called)),
-            docker_name::Line::Version => {
-                output::line(&docker_name::version());
+        match docker_line::converted(&words, &|name| std::env::var_os(name)) {
+            docker_line::Line::Words(converted, called) => (words, docker) = (converted, Some(called)),
+            docker_line::Line::Version => {
+                output::line(&docker_line::version());
                 return ExitCode::SUCCESS;
             }
-            docker_name::Line::Config(folder, rest) => {
-                let e = docker_name::run_again(&folder, &rest);
+            docker_line::Line::Config(folder, rest) => {
+                let e = docker_line::run_again(&folder, &rest);
                 output::error(&format!("start again with --config: {e}"));
                 return ExitCode::FAILURE;
             }
@@ -90,11 +92,11 @@ fn refuse(said: &clap::Error, words: &[OsString], is_docker: bool) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if is_docker {
-        let text = docker_name::help(&said.render().to_string(), &command::docker::plugin::installed);
+        let text = docker_line::help(&said.render().to_string(), &command::docker::plugin::installed);
         if said.use_stderr() { output::error_bytes(text.as_bytes()) } else { output::text(&text) }
     } else if !output::message::send_text("error", said.render().to_string().trim_start_matches("error: ")) {
         // Fails if the terminal was closed.
         let _gone = said.print();
     }
-    ExitCode::from(parse::exit_code(said))
+    ExitCode::from(arguments::exit_code(said))
 }

@@ -6,6 +6,7 @@ mod docker;
 mod finding;
 mod gather;
 mod image;
+mod in_both;
 mod level;
 mod limit;
 mod log;

@@ -189,4 +189,23 @@ fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_dry_run_shows_that_nothing_happens() {
+        let without_steps = |is_complete: bool, format: &str| {
+            let response = DryRunResponse { is_complete, ..DryRunResponse::default() };
+            text(&response, &StepFormat::of_progress(format)).unwrap()
+        };
+        assert_eq!(without_steps(true, "text"), "No task would start or stop.\n");
+        assert_eq!([without_steps(false, "text"), without_steps(true, "json")], ["", ""]);
+    }
+
+    #[test]
+    fn a_missing_permission_is_not_blamed_on_the_release() {
+        let blames_release = |status| unsupported(&status).contains("managers on this release");
+        assert!(!blames_release(tonic::Status::permission_denied("limited to stack shop")));
+        assert!(blames_release(tonic::Status::unimplemented("")));
+    }
+}

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-use crate::docker_name::{self, Line};
+use crate::docker_line::{self, Line};
 use crate::error::Failure;
 use crate::output::printed;
 use crate::parse;
@@ -97,13 +97,13 @@ impl Runner {
         let words = swarm_types::text::words::split(line).unwrap_or_else(|why| panic!("{line}: {why}"));
         let socket = format!("unix://{}", self.socket.display());
         let words = ["docker".into(), "-H".into(), socket].into_iter().chain(words).map(OsString::from);
-        let Line::Words(words, called) = docker_name::converted(&Vec::from_iter(words), &|_| None) else {
+        let Line::Words(words, called) = docker_line::converted(&Vec::from_iter(words), &|_| None) else {
             panic!("{line}: not a command");
         };
         self.daemon.take();
         printed::take();
         let failure = match parse::parse_by(&mut self.command, &words) {
-            Err(said) => Some(Failure::Program(parse::exit_code(&said), said.to_string())),
+            Err(said) => Some(Failure::Program(crate::arguments::exit_code(&said), said.to_string())),
             Ok(cli) => {
                 let running = Box::pin(super::run(cli.called_as(Some(called))));
                 let ended = self.runtime.block_on(async { tokio::time::timeout(LIMIT, running).await });
@@ -116,7 +116,7 @@ impl Runner {
         };
         lines.extend(text(">", &printed.out).into_iter().chain(text("!", &printed.err)));
         if let Some(failure) = failure {
-            let line = docker_name::renamed(&failure.line().unwrap_or_default());
+            let line = crate::docker_name::renamed(&failure.line().unwrap_or_default());
             lines.extend(text("!", line.as_bytes()));
             lines.push(format!("exit {}", failure.exit_code()));
         }

@@ -1,5 +1,7 @@
 //! The commands: a directory for each noun and a file for each verb.
 
+#[cfg(test)]
+mod accepted;
 mod address;
 mod admin_cert;
 mod adopt;
@@ -13,11 +15,15 @@ mod context;
 mod data;
 mod dev;
 pub(crate) mod docker;
+mod docker_group;
 mod domain;
 mod dry_run;
 #[cfg(test)]
+mod dry_run_tests;
+#[cfg(test)]
 mod effect;
 mod image;
+mod image_group;
 mod info;
 mod inspect;
 mod login;
@@ -27,9 +33,12 @@ mod node;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
+mod refused;
+#[cfg(test)]
 mod remedy;
 mod schedule;
 pub(crate) mod service;
+mod settings;
 pub(crate) mod similar_name;
 mod stack;
 mod swarm;
@@ -149,13 +158,13 @@ enum Command {
     Compose(docker::plugin::Args),
     /// Run Docker's commands, even where swarmctl has its own with that name
     #[command(subcommand)]
-    Docker(docker::DockerCommand),
+    Docker(docker_group::DockerCommand),
     /// Manage networks between tasks
     #[command(subcommand)]
     Network(network::NetworkCommand),
     /// Manage the images on the nodes
     #[command(subcommand)]
-    Image(image::ImageCommand),
+    Image(image_group::ImageCommand),
     /// Log in to a registry; credentials are stored in Docker's configuration
     Login(login::Args),
     /// Log out of a registry
@@ -193,7 +202,7 @@ impl Cli {
     /// Lets Docker's variables select the daemon of `swarmctl docker …`. `env`: returns an environment variable.
     pub(crate) fn with_docker_variables(mut self, env: &dyn Fn(&str) -> Option<OsString>) -> Cli {
         if matches!(self.command, Command::Docker(_)) {
-            crate::docker_name::select_daemon(&mut self.globals, env);
+            crate::docker_line::select_daemon(&mut self.globals, env);
         }
         self
     }
@@ -268,9 +277,9 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
             Box::pin(docker::run_container(command, &DockerApi::new(globals)?)).await
         }
         Command::Compose(args) => Box::pin(compose::run(args, globals)).await,
-        Command::Docker(command) => Box::pin(docker::run(command, globals)).await,
+        Command::Docker(command) => Box::pin(docker_group::run(command, globals)).await,
         Command::Network(command) => Box::pin(network::run(command, globals)).await,
-        Command::Image(command) => Box::pin(image::run(command, globals)).await,
+        Command::Image(command) => Box::pin(image_group::run(command, globals)).await,
         Command::Login(args) => login::run(args, globals).await,
         Command::Logout(args) => login::logout(&args),
         Command::System(command) => system::run(command, globals).await,

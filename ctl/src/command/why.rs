@@ -112,8 +112,6 @@ fn as_json(finding: &Finding) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsString;
-
     use super::*;
 
     #[test]
@@ -139,30 +137,5 @@ mod tests {
         ];
         assert_eq!(as_text(&finding), expected.join("\n"));
         assert_eq!(as_json(&finding)["Remedies"][0]["Steps"][1], "second");
-    }
-
-    /// One of each form in `manager/core/src/monitoring/why/`.
-    #[test]
-    fn the_commands_of_remedies_are_accepted() {
-        for line in [
-            "node update --availability active w1",
-            "node update --label-add zone=a w1",
-            "volume move --to w2 data",
-            "network create --config-only --subnet 10.9.0.0/24 lan",
-            "join-token worker",
-            "service scale web=2",
-            "service rollback web",
-            "service restart web",
-            "service update --reserve-cpu 0.5 --reserve-memory 0m --limit-memory 128m web",
-            "service update --constraint-rm node.labels.zone!=a --replicas-max-per-node 2 web",
-            "service update --generic-resource-add gpu=1 --generic-resource-rm fpga web",
-            "service update --restart-delay 5s --restart-condition on-failure web",
-            "service update --publish-rm published=8081,target=80,protocol=tcp,mode=host --publish-add \
-             target=80,protocol=tcp,mode=host,ip=10.0.0.1 web",
-        ] {
-            let words: Vec<OsString> =
-                ["swarmctl"].into_iter().chain(line.split(' ')).map(Into::into).collect();
-            assert_eq!(crate::parse::parse(&words).err().map(|e| e.to_string()), None, "{line}");
-        }
     }
 }

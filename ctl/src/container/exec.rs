@@ -1,5 +1,6 @@
 //! Runs a program in a container, connected to this process's input and output.
 
+pub(crate) mod flags;
 mod stream;
 
 use serde_json::json;

@@ -99,11 +99,12 @@ impl Run {
 
 #[cfg(test)]
 mod tests {
+    use swarm_types::text::port::publish;
+
     use super::*;
-    use crate::flags::publish;
 
     fn ports(texts: &[&str]) -> Vec<Port> {
-        texts.iter().flat_map(|t| publish::parse(t).unwrap().0).collect()
+        texts.iter().flat_map(|text| publish(text).unwrap()).collect()
     }
 
     #[test]
@@ -114,7 +115,6 @@ mod tests {
             (&["8000-8002:80"], "*:8000-8002->80/tcp"),
             (&["80:80", "81:81", "82:81", "90:90"], "*:80-81->80-81/tcp, *:82->81/tcp, *:90->90/tcp"),
             (&["80:80/udp", "80:80"], "*:80->80/tcp, *:80->80/udp"),
-            (&["published=80,target=80,mode=host"], ""),
             (&["10.0.0.1:80:80", "[fd00::1]:81:81"], "10.0.0.1:80->80/tcp, [fd00::1]:81->81/tcp"),
         ] {
             assert_eq!(ingress(&ports(texts), &PortSources::default()), shown);
@@ -122,9 +122,9 @@ mod tests {
         let (range, mut sources) = (ports(&["80-82:80-82"]), PortSources::default());
         sources.set(&range[2], &port_source::parse("10.0.0.0/8,::1").unwrap());
         assert_eq!(ingress(&range, &sources), "*:80-81->80-81/tcp, *:82->82/tcp from 10.0.0.0/8 ::1/128");
-        assert_eq!(
-            host(&ports(&["published=80,target=80,mode=host", "81:81/udp"])),
-            "*:80->80/tcp,*:81->81/udp"
-        );
+        let mut mixed = ports(&["80:80", "81:81/udp"]);
+        mixed[0].mode = PublishMode::Host;
+        assert_eq!(ingress(&mixed[..1], &PortSources::default()), "");
+        assert_eq!(host(&mixed), "*:80->80/tcp,*:81->81/udp");
     }
 }

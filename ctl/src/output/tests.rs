@@ -8,11 +8,13 @@ use swarm_gateway_model::endpoint::connected;
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Subnet;
+use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::network::{Attachment, AttachmentSpec, Network};
 use swarm_types::service::Service;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::testing;
+use swarm_types::text::port::publish;
 use swarm_types::time::Timestamp;
 
 use crate::output::{inspect, pretty};
@@ -29,10 +31,10 @@ fn web() -> Service {
     let spec = testing::service("web").with(|spec, task| {
         task.networks = vec![attachment];
         task.container.network = ContainerNetwork::Bridge;
-        spec.endpoint.ports = crate::flags::publish::parse("10.0.0.9::80").unwrap().0;
+        spec.endpoint.ports = publish("10.0.0.9::80").unwrap();
     });
     let mut service = Service { id: "s1".into(), spec: spec.build(), ..Service::default() };
-    service.endpoint.ports = crate::flags::publish::parse("10.0.0.9:30000:80").unwrap().0;
+    service.endpoint.ports = publish("10.0.0.9:30000:80").unwrap();
     service.endpoint.vips.insert("net1".into(), vec![IpAddr::from([10, 0, 1, 2])]);
     service.endpoint.vips.insert("net2".into(), vec![IpAddr::from([10, 0, 2, 2])]);
     service
@@ -113,7 +115,7 @@ fn tasks() {
     let mut task = Task { id: "t1".into(), ..Task::default() };
     let addrs = vec![IpAddr::from([10, 0, 1, 3])];
     task.attachments = vec![Attachment { network: "net1".into(), addrs, aliases: vec!["db".into()] }];
-    let ports = crate::flags::publish::parse("published=8081,target=80,mode=host").unwrap().0;
+    let ports = vec![Port { mode: PublishMode::Host, ..publish("8081:80").unwrap()[0] }];
     task.status.container = Some(swarm_types::task::ContainerStatus { ports, ..Default::default() });
     let object = inspect::task(&task, &[], &[network()]);
     expect![[r#"[{"Network":{"ID":"net1","Spec":{"Name":"front","Labels":{},"DriverConfiguration":{"Name":"overlay"},"Ingress":false}},"Addresses":["10.0.1.3/24"],"Aliases":["db"]}]"#]].assert_eq(&object["NetworksAttachments"].to_string());

@@ -46,7 +46,8 @@ pub(super) fn command(root: &Command, path: &str, name: &str) -> Option<String> 
 mod tests {
     use std::ffi::OsString;
 
-    use crate::parse::{command, exit_code, parse_by};
+    use crate::arguments::exit_code;
+    use crate::parse::{command, parse_by};
 
     #[test]
     fn a_slip_gets_the_command_that_was_meant() {

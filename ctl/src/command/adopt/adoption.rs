@@ -1,28 +1,22 @@
-//! Keeps the cluster's record of the adopted stacks and ports, and finds stacks that run in both clusters.
+//! Keeps the cluster's record of the adopted stacks and ports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::StreamExt;
-use swarm_types::cluster::adoption::{self, AdoptedPort, stack_of};
+use swarm_types::cluster::adoption::{self, AdoptedPort};
 use swarm_types::network::endpoint::Protocol;
-use swarm_types::node::{Node, NodeState};
-use tokio::time::timeout;
+use swarm_types::node::Node;
 
-use super::docker::Docker;
 use super::old::Swarm;
-use super::site::{AT_ONCE, Site};
+use super::site::Site;
 use crate::client::Client;
 use crate::command::service;
-use crate::command::swarm::settings;
-use crate::docker_api::Dockerd;
+use crate::command::settings;
 use crate::error::Outcome;
 use crate::output;
 
 /// Time in which Docker's other hosts add the rules of its mesh, once a task runs.
 const MESH_DELAY: Duration = Duration::from_secs(3);
-/// Time limit for the list of a host's containers in `check`.
-const LIST_LIMIT: Duration = Duration::from_secs(5);
 
 fn ports(swarm: &Swarm, names: &[String]) -> BTreeSet<AdoptedPort> {
     let ports = swarm.services_of(names).into_iter().flat_map(|service| service.ports());
@@ -76,36 +70,4 @@ pub(super) async fn remove(client: &Client, swarm: &Swarm, names: &[String]) -> 
         adoption.ports.retain(|port| !ports.contains(port));
     })
     .await
-}
-
-/// A stack of this cluster that has containers in Docker too.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::command) struct InBoth {
-    pub(in crate::command) stack: String,
-    pub(in crate::command) host: String,
-}
-
-/// Returns the stacks that run in both clusters. `socket`: Docker's. Hosts without a running Docker have none, and only admins may ask.
-pub(in crate::command) async fn in_both(client: &Client, socket: &str, nodes: &[Node]) -> BTreeSet<InBoth> {
-    // Older nodes would let systemd start Docker for the call.
-    let can_answer = |node: &&Node| {
-        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
-    };
-    let of_node = async |node: &Node| {
-        let (host, api) = (&node.description.hostname, client.node_api(node.id.as_str()));
-        let dockerd = Dockerd { socket: socket.to_owned(), node: Some(api), only_if_running: true };
-        let list = async { Docker::connect(dockerd, host).await?.containers().await };
-        let containers =
-            timeout(LIST_LIMIT, Box::pin(list)).await.ok().and_then(Result::ok).unwrap_or_default();
-        let stacks = containers.iter().filter_map(|container| container.stack());
-        Vec::from_iter(stacks.map(|stack| InBoth { stack: stack.clone(), host: host.clone() }))
-    };
-    let nodes = futures::stream::iter(nodes.iter().filter(can_answer));
-    let found: Vec<_> = nodes.map(of_node).buffer_unordered(AT_ONCE).collect().await;
-    let mut found: BTreeSet<InBoth> = found.into_iter().flatten().collect();
-    if !found.is_empty() {
-        let services = service::list(client).await.unwrap_or_default();
-        found.retain(|one| services.iter().any(|service| stack_of(&service.spec.annotations) == one.stack));
-    }
-    found
 }

@@ -19,9 +19,9 @@ fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -
 
 /// An object with its whole JSON, which goes back to Docker or to the code of the Docker API.
 #[derive(Debug, Clone)]
-pub(super) struct Verbatim<T> {
+pub(crate) struct Verbatim<T> {
     known: T,
-    pub(super) json: Value,
+    pub(crate) json: Value,
 }
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Verbatim<T> {
@@ -40,145 +40,145 @@ impl<T> Deref for Verbatim<T> {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Version {
-    pub(super) api_version: String,
+pub(crate) struct Version {
+    pub(crate) api_version: String,
     #[serde(rename = "MinAPIVersion")]
-    pub(super) min_api_version: Option<String>,
+    pub(crate) min_api_version: Option<String>,
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) components: Vec<Named>,
+    pub(crate) components: Vec<Named>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Named {
-    pub(super) name: String,
+pub(crate) struct Named {
+    pub(crate) name: String,
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) labels: Labels,
+    pub(crate) labels: Labels,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Created {
+pub(crate) struct Created {
     #[serde(rename = "ID", alias = "Id")]
-    pub(super) id: String,
+    pub(crate) id: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Exec {
+pub(crate) struct Exec {
     /// None while it runs.
-    pub(super) exit_code: Option<i64>,
+    pub(crate) exit_code: Option<i64>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Settings {
+pub(crate) struct Settings {
     /// 0: the default.
     #[serde(default)]
-    pub(super) data_path_port: u16,
+    pub(crate) data_path_port: u16,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Node {
+pub(crate) struct Node {
     #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) spec: NodeSpec,
+    pub(crate) id: String,
+    pub(crate) spec: NodeSpec,
     /// Empty until the node has registered.
     #[serde(default)]
-    pub(super) description: NodeDescription,
-    pub(super) status: NodeStatus,
+    pub(crate) description: NodeDescription,
+    pub(crate) status: NodeStatus,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct NodeSpec {
+pub(crate) struct NodeSpec {
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) labels: Labels,
-    pub(super) role: String,
-    pub(super) availability: String,
+    pub(crate) labels: Labels,
+    pub(crate) role: String,
+    pub(crate) availability: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct NodeDescription {
-    pub(super) hostname: String,
-    pub(super) platform: Platform,
-    pub(super) engine: Engine,
+pub(crate) struct NodeDescription {
+    pub(crate) hostname: String,
+    pub(crate) platform: Platform,
+    pub(crate) engine: Engine,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Platform {
+pub(crate) struct Platform {
     #[serde(rename = "OS")]
-    pub(super) os: String,
-    pub(super) architecture: String,
+    pub(crate) os: String,
+    pub(crate) architecture: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Engine {
+pub(crate) struct Engine {
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) labels: Labels,
+    pub(crate) labels: Labels,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct NodeStatus {
-    pub(super) state: String,
+pub(crate) struct NodeStatus {
+    pub(crate) state: String,
     #[serde(default)]
-    pub(super) addr: String,
+    pub(crate) addr: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Service {
+pub(crate) struct Service {
     #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) version: ObjectVersion,
-    pub(super) spec: Verbatim<Named>,
+    pub(crate) id: String,
+    pub(crate) version: ObjectVersion,
+    pub(crate) spec: Verbatim<Named>,
     #[serde(default)]
-    pub(super) endpoint: Endpoint,
+    pub(crate) endpoint: Endpoint,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct ObjectVersion {
-    pub(super) index: u64,
+pub(crate) struct ObjectVersion {
+    pub(crate) index: u64,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     /// With the numbers that Docker has chosen, in the form of the spec.
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) ports: Vec<Value>,
+    pub(crate) ports: Vec<Value>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Task {
+pub(crate) struct Task {
     #[serde(rename = "ID")]
-    pub(super) id: String,
+    pub(crate) id: String,
     /// Empty for the attachment of a standalone container.
     #[serde(default, rename = "ServiceID")]
-    pub(super) service: String,
+    pub(crate) service: String,
     /// 0 in a global service.
     #[serde(default)]
-    pub(super) slot: u64,
+    pub(crate) slot: u64,
     /// Empty until it is assigned.
     #[serde(default, rename = "NodeID")]
-    pub(super) node: String,
-    pub(super) created_at: String,
-    pub(super) desired_state: TaskState,
-    pub(super) status: TaskStatus,
+    pub(crate) node: String,
+    pub(crate) created_at: String,
+    pub(crate) desired_state: TaskState,
+    pub(crate) status: TaskStatus,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct TaskStatus {
-    pub(super) state: TaskState,
+pub(crate) struct TaskStatus {
+    pub(crate) state: TaskState,
     #[serde(default)]
-    pub(super) err: String,
+    pub(crate) err: String,
     container_status: Option<ContainerStatus>,
 }
 
@@ -190,7 +190,7 @@ struct ContainerStatus {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum TaskState {
+pub(crate) enum TaskState {
     New,
     Allocated,
     Pending,
@@ -209,30 +209,30 @@ pub(super) enum TaskState {
 }
 
 impl Task {
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.status.state == TaskState::Running
     }
 
     /// True if its container runs, or may start.
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         (TaskState::Assigned..=TaskState::Running).contains(&self.status.state)
     }
 
     /// Returns none if it never had a container.
-    pub(super) fn container(&self) -> Option<&str> {
+    pub(crate) fn container(&self) -> Option<&str> {
         self.status.container_status.as_ref().map(|status| status.id.as_str()).filter(|id| !id.is_empty())
     }
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Network {
-    pub(super) id: String,
-    pub(super) name: String,
+pub(crate) struct Network {
+    pub(crate) id: String,
+    pub(crate) name: String,
     #[serde(default)]
     driver: String,
     #[serde(default)]
-    pub(super) ingress: bool,
+    pub(crate) ingress: bool,
     config_from: Option<ConfigFrom>,
 }
 
@@ -243,11 +243,11 @@ struct ConfigFrom {
 }
 
 impl Network {
-    pub(super) fn is_overlay(&self) -> bool {
+    pub(crate) fn is_overlay(&self) -> bool {
         self.driver == "overlay"
     }
 
-    pub(super) fn has_config_on_hosts(&self) -> bool {
+    pub(crate) fn has_config_on_hosts(&self) -> bool {
         self.config_from.as_ref().is_some_and(|from| !from.network.is_empty())
     }
 }
@@ -255,88 +255,88 @@ impl Network {
 /// A secret or a config.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Data {
+pub(crate) struct Data {
     #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) spec: Verbatim<Named>,
+    pub(crate) id: String,
+    pub(crate) spec: Verbatim<Named>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Info {
-    pub(super) swarm: Membership,
+pub(crate) struct Info {
+    pub(crate) swarm: Membership,
     #[serde(deserialize_with = "nullable")]
-    pub(super) security_options: Vec<String>,
-    pub(super) docker_root_dir: String,
-    pub(super) default_runtime: String,
+    pub(crate) security_options: Vec<String>,
+    pub(crate) docker_root_dir: String,
+    pub(crate) default_runtime: String,
     #[serde(default)]
-    pub(super) logging_driver: String,
+    pub(crate) logging_driver: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     #[serde(rename = "NodeID")]
-    pub(super) node: String,
-    pub(super) control_available: bool,
+    pub(crate) node: String,
+    pub(crate) control_available: bool,
 }
 
 impl Info {
     /// True if the users of containers have other IDs on the host.
-    pub(super) fn remaps_users(&self) -> bool {
+    pub(crate) fn remaps_users(&self) -> bool {
         self.security_options.iter().any(|option| ["name=userns", "name=rootless"].contains(&option.as_str()))
     }
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Container {
+pub(crate) struct Container {
     #[serde(deserialize_with = "nullable")]
-    pub(super) names: Vec<String>,
+    pub(crate) names: Vec<String>,
     #[serde(rename = "ImageID")]
-    pub(super) image: String,
+    pub(crate) image: String,
     #[serde(deserialize_with = "nullable")]
-    pub(super) labels: Labels,
+    pub(crate) labels: Labels,
     #[serde(deserialize_with = "nullable")]
-    pub(super) mounts: Vec<Mount>,
+    pub(crate) mounts: Vec<Mount>,
     #[serde(deserialize_with = "nullable")]
-    pub(super) network_settings: NetworkSettings,
+    pub(crate) network_settings: NetworkSettings,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct NetworkSettings {
+pub(crate) struct NetworkSettings {
     /// By name.
     #[serde(deserialize_with = "nullable")]
-    pub(super) networks: BTreeMap<String, IgnoredAny>,
+    pub(crate) networks: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Mount {
+pub(crate) struct Mount {
     /// Empty unless it is a volume.
     #[serde(default)]
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Path on the host.
     #[serde(default)]
-    pub(super) source: String,
-    pub(super) destination: String,
+    pub(crate) source: String,
+    pub(crate) destination: String,
     #[serde(rename = "RW")]
-    pub(super) is_writable: bool,
+    pub(crate) is_writable: bool,
 }
 
 impl Container {
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.names.first().map_or("", |name| name.trim_start_matches('/'))
     }
 
     /// Returns the ID of its service; none for a standalone container.
-    pub(super) fn service(&self) -> Option<&str> {
+    pub(crate) fn service(&self) -> Option<&str> {
         self.labels.get("com.docker.swarm.service.id").map(String::as_str)
     }
 
     /// Returns the name under which its service is adopted.
-    pub(super) fn stack(&self) -> Option<&String> {
+    pub(crate) fn stack(&self) -> Option<&String> {
         let service = self.labels.get("com.docker.swarm.service.name")?;
         Some(self.labels.get(NAMESPACE_LABEL).unwrap_or(service))
     }
@@ -344,49 +344,49 @@ impl Container {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Volumes {
+pub(crate) struct Volumes {
     #[serde(deserialize_with = "nullable")]
-    pub(super) volumes: Vec<Volume>,
+    pub(crate) volumes: Vec<Volume>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Volume {
-    pub(super) name: String,
-    pub(super) driver: String,
-    pub(super) mountpoint: String,
+pub(crate) struct Volume {
+    pub(crate) name: String,
+    pub(crate) driver: String,
+    pub(crate) mountpoint: String,
     #[serde(deserialize_with = "nullable")]
-    pub(super) labels: Labels,
+    pub(crate) labels: Labels,
     #[serde(deserialize_with = "nullable")]
-    pub(super) options: Labels,
-    pub(super) usage_data: Option<Usage>,
+    pub(crate) options: Labels,
+    pub(crate) usage_data: Option<Usage>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     /// Negative if it is not known.
     size: i64,
 }
 
 impl Volume {
     /// True if its data is in Docker's own directory.
-    pub(super) fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.driver == "local" && self.options.is_empty()
     }
 
     /// Returns the total length of its files; none if Docker has not measured it.
-    pub(super) fn size(&self) -> Option<u64> {
+    pub(crate) fn size(&self) -> Option<u64> {
         u64::try_from(self.usage_data?.size).ok()
     }
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Image {
-    pub(super) id: String,
+pub(crate) struct Image {
+    pub(crate) id: String,
     #[serde(default, deserialize_with = "nullable")]
-    pub(super) repo_digests: Vec<String>,
+    pub(crate) repo_digests: Vec<String>,
     /// Unpacked.
-    pub(super) size: u64,
+    pub(crate) size: u64,
 }

@@ -13,37 +13,39 @@ use super::answer::{self, Container, Data, Image, Info, Network, Service, Task, 
 use crate::docker_api::{DockerApi, Dockerd, Route};
 use crate::error::{Failure, Outcome};
 
+/// Most hosts that are inspected at once.
+pub(crate) const AT_ONCE: usize = 16;
 /// Time limit of a call.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for measuring all volumes of a host.
-pub(super) const MEASURE_LIMIT: Duration = Duration::from_secs(1800);
+pub(crate) const MEASURE_LIMIT: Duration = Duration::from_secs(1800);
 /// Newest version of the API whose answers [`answer`] describes: that of Docker 28.
 const KNOWN: ApiVersion = ApiVersion { major: 1, minor: 51 };
 
 /// Answers of a manager, named after their paths.
 #[derive(Debug, Clone, Deserialize)]
-pub(super) struct SwarmAnswers {
-    pub(super) swarm: answer::Settings,
-    pub(super) nodes: Vec<answer::Node>,
-    pub(super) services: Vec<Service>,
-    pub(super) tasks: Vec<Task>,
-    pub(super) networks: Vec<Verbatim<Network>>,
-    pub(super) secrets: Vec<Data>,
-    pub(super) configs: Vec<Data>,
+pub(crate) struct SwarmAnswers {
+    pub(crate) swarm: answer::Settings,
+    pub(crate) nodes: Vec<answer::Node>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) tasks: Vec<Task>,
+    pub(crate) networks: Vec<Verbatim<Network>>,
+    pub(crate) secrets: Vec<Data>,
+    pub(crate) configs: Vec<Data>,
 }
 
 /// Answers of one host.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub(super) struct HostAnswers {
-    pub(super) info: Info,
+pub(crate) struct HostAnswers {
+    pub(crate) info: Info,
     /// Those that run.
-    pub(super) containers: Vec<Container>,
-    pub(super) volumes: Vec<Volume>,
-    pub(super) images: Vec<Image>,
+    pub(crate) containers: Vec<Container>,
+    pub(crate) volumes: Vec<Volume>,
+    pub(crate) images: Vec<Image>,
 }
 
 impl HostAnswers {
-    pub(super) fn volume(&self, name: &str) -> Option<&Volume> {
+    pub(crate) fn volume(&self, name: &str) -> Option<&Volume> {
         self.volumes.iter().find(|volume| volume.name == name)
     }
 }
@@ -77,16 +79,16 @@ impl Versions {
     }
 }
 
-pub(super) struct Docker {
-    pub(super) api: DockerApi,
-    pub(super) socket: String,
+pub(crate) struct Docker {
+    pub(crate) api: DockerApi,
+    pub(crate) socket: String,
     /// For messages.
-    pub(super) host: String,
+    pub(crate) host: String,
     versions: Versions,
 }
 
 impl Docker {
-    pub(super) async fn local(socket: &str) -> Outcome<Docker> {
+    pub(crate) async fn local(socket: &str) -> Outcome<Docker> {
         Docker::connect(
             Dockerd { socket: socket.to_owned(), node: None, only_if_running: false },
             "this host",
@@ -95,7 +97,7 @@ impl Docker {
     }
 
     /// Returns the daemon with the same socket on the host of a node.
-    pub(super) async fn beside(&self, node: NodeApi, host: &str) -> Outcome<Docker> {
+    pub(crate) async fn beside(&self, node: NodeApi, host: &str) -> Outcome<Docker> {
         Docker::connect(
             Dockerd { socket: self.socket.clone(), node: Some(node), only_if_running: false },
             host,
@@ -103,7 +105,7 @@ impl Docker {
         .await
     }
 
-    pub(super) async fn connect(dockerd: Dockerd, host: &str) -> Outcome<Docker> {
+    pub(crate) async fn connect(dockerd: Dockerd, host: &str) -> Outcome<Docker> {
         let (socket, host) = (dockerd.socket.clone(), host.to_owned());
         let versions = Versions { usual: KNOWN, of_services: KNOWN };
         let mut docker = Docker { api: DockerApi::of_dockerd(dockerd)?, socket, host, versions };
@@ -121,7 +123,7 @@ impl Docker {
     }
 
     /// Returns a path below the version of the API.
-    pub(super) fn route(&self, path: &[&str]) -> Route {
+    pub(crate) fn route(&self, path: &[&str]) -> Route {
         let is_service = path.first() == Some(&"services");
         let ApiVersion { major, minor } =
             if is_service { self.versions.of_services } else { self.versions.usual };
@@ -129,7 +131,7 @@ impl Docker {
     }
 
     /// Limits the time of a call, and names the host in errors other than that of a missing object.
-    pub(super) fn call<T>(&self, call: impl Future<Output = Outcome<T>>) -> impl Future<Output = Outcome<T>> {
+    pub(crate) fn call<T>(&self, call: impl Future<Output = Outcome<T>>) -> impl Future<Output = Outcome<T>> {
         self.within(LIMIT, Box::pin(call))
     }
 
@@ -162,7 +164,7 @@ impl Docker {
         self.read(&route, json)
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Outcome<T> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Outcome<T> {
         self.fetch(self.route(path), LIMIT).await
     }
 
@@ -172,39 +174,39 @@ impl Docker {
     }
 
     /// Creates an object, and returns its ID.
-    pub(super) async fn create(&self, path: &[&str], body: &Value) -> Outcome<String> {
+    pub(crate) async fn create(&self, path: &[&str], body: &Value) -> Outcome<String> {
         let route = self.route(path);
         let json = self.call(self.api.post(route.clone(), body)).await?;
         Ok(self.read::<answer::Created>(&route, json)?.id)
     }
 
     /// Removes an object, if it exists.
-    pub(super) async fn remove(&self, route: Route) -> Outcome {
+    pub(crate) async fn remove(&self, route: Route) -> Outcome {
         match self.call(self.api.delete(route)).await {
             Err(failure) if !failure.is_missing() => Err(failure),
             _ => Ok(()),
         }
     }
 
-    pub(super) async fn tasks_of(&self, services: &[&str]) -> Outcome<Vec<Task>> {
+    pub(crate) async fn tasks_of(&self, services: &[&str]) -> Outcome<Vec<Task>> {
         let filters: Vec<String> = services.iter().map(|id| format!("service={id}")).collect();
         self.list(self.route(&["tasks"]).filtered(&filters)?).await
     }
 
     /// Returns the containers that run.
-    pub(super) async fn containers(&self) -> Outcome<Vec<Container>> {
+    pub(crate) async fn containers(&self) -> Outcome<Vec<Container>> {
         self.list(self.route(&["containers", "json"])).await
     }
 
     /// Returns none if the daemon does not have the image.
-    pub(super) async fn image(&self, name: &str) -> Outcome<Option<Image>> {
+    pub(crate) async fn image(&self, name: &str) -> Outcome<Option<Image>> {
         match self.get(&["images", name, "json"]).await {
             Err(failure) if failure.is_missing() => Ok(None),
             found => found.map(Some),
         }
     }
 
-    pub(super) async fn read_swarm(&self) -> Outcome<SwarmAnswers> {
+    pub(crate) async fn read_swarm(&self) -> Outcome<SwarmAnswers> {
         if !self.get::<Info>(&["info"]).await?.swarm.control_available {
             return Err(Failure::Refused(
                 "Docker on this host is not a swarm manager: run this command on a manager of the Docker swarm".into(),
@@ -233,7 +235,7 @@ impl Docker {
     }
 
     /// Returns the volumes without their sizes.
-    pub(super) async fn read_host(&self) -> Outcome<HostAnswers> {
+    pub(crate) async fn read_host(&self) -> Outcome<HostAnswers> {
         let (info, containers, Volumes { volumes }, images) = tokio::try_join!(
             self.get(&["info"]),
             self.containers(),
@@ -244,7 +246,7 @@ impl Docker {
     }
 
     /// Adds the sizes. Docker omits the volumes of plugins, and in some releases those with options.
-    pub(super) async fn measure(&self, volumes: &mut [Volume]) -> Outcome {
+    pub(crate) async fn measure(&self, volumes: &mut [Volume]) -> Outcome {
         if !volumes.iter().any(Volume::is_plain) {
             return Ok(());
         }

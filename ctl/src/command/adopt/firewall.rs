@@ -8,8 +8,9 @@ use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::firewall_check::{CheckedPort, FirewallChange, FirewallCheck};
 use swarm_types::node::{Node, NodeState};
 
+use super::docker::AT_ONCE;
 use super::old::{OldService, Swarm};
-use super::site::{AT_ONCE, Facts};
+use super::site::Facts;
 use crate::client::Client;
 use crate::command::network::firewall;
 use crate::error::Outcome;

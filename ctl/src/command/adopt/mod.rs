@@ -5,10 +5,10 @@
 //! reverses that, and `file` writes the stack files. The state of a move is a label of each old service, so any manager can
 //! continue it. `adoption` records in this cluster what must outlast the move.
 
-pub(super) mod adoption;
+mod adoption;
 mod answer;
 mod back;
-mod docker;
+pub(crate) mod docker;
 mod file;
 mod firewall;
 mod images;

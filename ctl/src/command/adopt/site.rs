@@ -10,17 +10,14 @@ use swarm_stack::plan::Cluster;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::{Node, NodeState};
 
-use super::docker::{Docker, HostAnswers, MEASURE_LIMIT};
+use super::docker::{AT_ONCE, Docker, HostAnswers, MEASURE_LIMIT};
 use super::firewall::{self, Firewalls};
 use super::old::Swarm;
 use super::plan::Source;
 use crate::client::Client;
-use crate::command::swarm::settings;
+use crate::command::settings;
 use crate::command::{node, stack};
 use crate::error::{Failure, Outcome};
-
-/// Most hosts that are inspected at once.
-pub(super) const AT_ONCE: usize = 16;
 
 /// A host with a node of each cluster.
 #[derive(Debug, Clone, Default)]

@@ -13,11 +13,11 @@ use swarm_types::network::firewall_check::{CheckedPort, FirewallCheck};
 use swarm_types::node::{Node, NodeState};
 
 use super::finding::{Cluster, Finding, Verdict};
+use super::in_both::{InBoth, in_both};
 use crate::client::Client;
-use crate::command::adopt::adoption::{InBoth, in_both};
 use crate::command::network::firewall;
 use crate::command::service;
-use crate::command::swarm::settings;
+use crate::command::settings;
 use crate::error::Outcome;
 use crate::output;
 

@@ -14,7 +14,7 @@ use super::project::Project;
 use super::resource::VERSION;
 use crate::command::image::build;
 use crate::error::{Failure, Outcome};
-use crate::{output, parse};
+use crate::{arguments, output};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct BuildArgs {
@@ -117,7 +117,8 @@ pub(super) async fn build_one(
     if !args.quiet {
         output::note(&format!(" Service {name}  Building"));
     }
-    let mut args: build::Args = parse::arguments(words).map_err(|said| Failure::Refused(said.to_string()))?;
+    let mut args: build::Args =
+        arguments::parse_flags(words).map_err(|said| Failure::Refused(said.to_string()))?;
     args.is_part = true;
     args.secret_contents = secrets(project, name, build)?;
     Box::pin(build::run_here(args, node.api.target())).await

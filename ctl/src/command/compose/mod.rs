@@ -46,7 +46,7 @@ use crate::docker_api::DockerApi;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::output::listing::Format;
-use crate::{docker_name, output, parse};
+use crate::{arguments, docker_name, output};
 
 /// Commands of Compose that only Docker's plugin has.
 const PLUGIN_ONLY: [&str; 4] = ["alpha", "bridge", "publish", "viz"];
@@ -190,7 +190,7 @@ pub(crate) async fn run(args: plugin::Args, globals: &Globals) -> Outcome {
     if plugin::find("compose").is_some() {
         return plugin::run(&words, &api);
     }
-    let mut line: Line = match parse::parse_as(&words) {
+    let mut line: Line = match arguments::parse_as(&words) {
         Ok(line) => line,
         Err(error) => return print_usage(&error, globals),
     };
@@ -260,7 +260,7 @@ fn print_usage(error: &clap::Error, globals: &Globals) -> Outcome {
     } else {
         output::text(&text)
     }
-    match parse::exit_code(error) {
+    match arguments::exit_code(error) {
         0 => Ok(()),
         _ => Err(Failure::Exit(1)),
     }

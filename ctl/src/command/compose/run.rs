@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_port_can_be_published_several_times() {
-        let args: Args = crate::parse::arguments(["-p", "8080:80", "-p", "8081:80", "web"]).unwrap();
+        let args: Args = crate::arguments::parse_flags(["-p", "8080:80", "-p", "8081:80", "web"]).unwrap();
         let host = json!({"PortBindings": {"90/tcp": [{"HostIp": "", "HostPort": "9000"}]}});
         let mut host: Host = serde_json::from_value(host).unwrap();
         args.host(&mut host, &|_| None).unwrap();

@@ -6,7 +6,7 @@ mod cp;
 mod debug;
 mod diff;
 pub(super) mod events;
-pub(super) mod exec;
+mod exec;
 mod inspect;
 mod port_forward;
 mod ps;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use swarm_types::image::name::with_default_tag;
 
 use self::refused::PluginFlags;
+use crate::arguments;
 use crate::command::docker::builder::{self, BuilderCommand, PruneArgs};
 use crate::command::docker::image::pull::{Shown, look_up};
 use crate::command::docker::image::{push_tag, split};
@@ -19,7 +20,6 @@ use crate::docker_api::{DockerApi, Route};
 use crate::error::{Failure, Outcome};
 use crate::output::listing::{Column, Format, Listing, Row};
 use crate::output::{self, human};
-use crate::parse;
 
 /// Name of the only builder, as Docker names the one of the daemon.
 const NAME: &str = "default";
@@ -27,18 +27,12 @@ const NAME: &str = "default";
 /// Builds images on this node. Docker's plugin buildx, which has more builders and flags, is not installed
 #[derive(Debug, Parser)]
 #[command(name = "buildx", bin_name = "docker buildx")]
-struct Buildx {
+pub(crate) struct Buildx {
     /// Name of the builder: default
     #[arg(long, global = true, value_name = "NAME", default_value = NAME, hide_default_value = true)]
     builder: String,
     #[command(subcommand)]
     command: BuildxCommand,
-}
-
-/// Returns the description of the commands.
-#[cfg(test)]
-pub(in crate::command) fn described() -> clap::Command {
-    <Buildx as clap::CommandFactory>::command()
 }
 
 #[derive(Debug, Subcommand)]
@@ -103,12 +97,12 @@ struct NameArgs {
     name: String,
 }
 
-pub(super) async fn run(args: plugin::Args, api: &DockerApi) -> Outcome {
+pub(crate) async fn run(args: plugin::Args, api: &DockerApi) -> Outcome {
     let words = args.after("buildx");
     if plugin::find("buildx").is_some() {
         return plugin::run(&words, api);
     }
-    let Buildx { builder, command } = parse::parse_own(&words)?;
+    let Buildx { builder, command } = arguments::parse_own(&words)?;
     check_name(&builder)?;
     match command {
         BuildxCommand::Build(args) => build(*args, api).await,
@@ -239,7 +233,7 @@ mod tests {
         Buildx::command().debug_assert();
         let read = |line: &str| {
             let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
-            parse::parse_own::<Buildx>(&words).map(|buildx| buildx.command)
+            arguments::parse_own::<Buildx>(&words).map(|buildx| buildx.command)
         };
         let line =
             "buildx build --builder default --load --push=false --provenance=false -t app:1 -t app:2 .";

@@ -1,7 +1,7 @@
 //! `container exec`: runs a program in a container.
 
-use crate::command::container::exec::ExecFlags;
 use crate::container::exec::exec;
+use crate::container::exec::flags::ExecFlags;
 use crate::container::subject::Subject;
 use crate::docker_api::DockerApi;
 use crate::error::Outcome;

@@ -1,72 +1,16 @@
-//! `swarmctl image …`: manages the images of the nodes.
+//! The commands of `swarmctl image` that act on the images of all nodes.
 
 mod archive;
 pub(crate) mod build;
-mod history;
-mod inspect;
-mod load;
-mod ls;
+pub(crate) mod history;
+pub(crate) mod inspect;
+pub(crate) mod load;
+pub(crate) mod ls;
 pub(crate) mod node;
-mod prune;
-mod pull;
-mod push;
+pub(crate) mod prune;
+pub(crate) mod pull;
+pub(crate) mod push;
 mod report;
-mod rm;
-mod save;
-mod tag;
-
-use clap::Subcommand;
-
-use crate::client::Client;
-use crate::command::docker::image::{ImportArgs, import};
-use crate::docker_api::DockerApi;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum ImageCommand {
-    /// Build an image from a Dockerfile on a node
-    Build(Box<build::Args>),
-    /// Show the build history of an image
-    History(history::Args),
-    /// Create an image on this node from a file system archive
-    Import(ImportArgs),
-    /// Show the details of images
-    Inspect(inspect::Args),
-    /// Copy the images of an archive (`docker save`, OCI layout) to all nodes
-    Load(load::Args),
-    /// List the images on the nodes
-    #[command(visible_alias = "list")]
-    Ls(ls::Args),
-    /// Remove unused images from all nodes
-    Prune(prune::Args),
-    /// Pull an image from its registry on all nodes
-    Pull(pull::Args),
-    /// Push an image to its registry
-    Push(push::Args),
-    /// Remove images from all nodes
-    #[command(visible_alias = "remove")]
-    Rm(rm::Args),
-    /// Save images to an archive
-    Save(save::Args),
-    /// Tag an image on all nodes that have it
-    Tag(tag::Args),
-}
-
-pub(crate) async fn run(command: ImageCommand, globals: &Globals) -> Outcome {
-    let client = Client::connect(globals).await?;
-    match command {
-        ImageCommand::Import(args) => import(args, &DockerApi::new(globals)?).await,
-        ImageCommand::Build(args) => build::run(*args, &client).await,
-        ImageCommand::History(args) => history::run(args, &client).await,
-        ImageCommand::Inspect(args) => inspect::run(args, &client).await,
-        ImageCommand::Load(args) => load::run(args, &client).await,
-        ImageCommand::Ls(args) => ls::run(args, &client).await,
-        ImageCommand::Prune(args) => prune::run(args, &client).await,
-        ImageCommand::Push(args) => push::run(args, &client).await,
-        ImageCommand::Pull(args) => pull::run(args, &client).await,
-        ImageCommand::Rm(args) => rm::run(args, &client).await,
-        ImageCommand::Save(args) => save::run(args, &client).await,
-        ImageCommand::Tag(args) => tag::run(args, &client).await,
-    }
-}
+pub(crate) mod rm;
+pub(crate) mod save;
+pub(crate) mod tag;

@@ -21,7 +21,7 @@ use tonic::Code;
 
 use super::record;
 use crate::client::Client;
-use crate::command::swarm::settings;
+use crate::command::settings;
 use crate::error::{Failure, Outcome};
 use crate::progress::settled;
 

@@ -8,9 +8,9 @@ use swarm_proto::v1::{
 };
 use swarm_sys::error::chain;
 
-use super::settings;
 use crate::client::Client;
 use crate::command::admin_cert;
+use crate::command::settings;
 use crate::endpoint::{Context, Contexts, Globals};
 use crate::error::{Failure, Outcome};
 use crate::output;

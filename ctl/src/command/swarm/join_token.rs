@@ -2,8 +2,8 @@
 
 use swarm_proto::v1::{GetJoinTokensRequest, UpdateClusterRequest};
 
-use super::settings;
 use crate::client::Client;
+use crate::command::settings;
 use crate::endpoint::Globals;
 use crate::error::Outcome;
 use crate::output;

@@ -3,9 +3,10 @@
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::cluster::adoption::AdoptedPort;
 
-use super::settings::{self, Settings};
+use super::settings::Settings;
 use super::unlock_key;
 use crate::client::Client;
+use crate::command::settings;
 use crate::endpoint::Globals;
 use crate::error::{Failure, Outcome};
 use crate::output;

@@ -168,31 +168,3 @@ fn events() -> mpsc::Receiver<Event> {
     });
     events
 }
-
-#[cfg(test)]
-mod tests {
-    use std::ffi::OsString;
-
-    use swarm_web::ACTIONS;
-
-    #[test]
-    fn the_commands_of_the_page_exist_with_their_flags_and_a_dry_run() {
-        let mut root = crate::parse::command();
-        for action in ACTIONS {
-            let command =
-                action.command.split(' ').fold(&root, |command, word| command.find_subcommand(word).unwrap());
-            for flag in action.flags.iter().chain(action.confirmed_flags.unwrap_or_default()) {
-                let name = flag.trim_start_matches('-').trim_end_matches('=');
-                let argument = command.get_arguments().find(|argument| argument.get_long() == Some(name));
-                let takes_value = argument.map(|argument| argument.get_action().takes_values());
-                assert_eq!(takes_value, Some(flag.ends_with('=')), "{} {flag}", action.command);
-            }
-            let dry_run = if action.has_dry_run { "--dry-run --format=json" } else { "" };
-            let (fixed, file) = (action.fixed_flags.join(" "), if action.has_file { "-" } else { "" });
-            let line = format!("swarmctl {} {fixed} {dry_run} -- --name {file}", action.command);
-            let line = line.replace("move", "move --to=w1");
-            let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
-            assert!(crate::parse::parse_by(&mut root, &words).is_ok(), "{line}");
-        }
-    }
-}

@@ -25,7 +25,6 @@ use tonic::server::NamedService;
 use tonic::transport::Server;
 use tonic::{Code, Status};
 
-use super::{StepFormat, text};
 use crate::command::Cli;
 use crate::output::printed;
 
@@ -225,16 +224,6 @@ async fn a_deploy_shows_its_objects_without_steps_unless_a_script_reads_them() {
     assert_eq!(run(DEPLOY, Code::FailedPrecondition).await.failure.as_deref(), Some("the reason"));
 }
 
-#[test]
-fn only_a_complete_dry_run_shows_that_nothing_happens() {
-    let without_steps = |is_complete: bool, format: &str| {
-        let response = v1::DryRunResponse { is_complete, ..v1::DryRunResponse::default() };
-        text(&response, &StepFormat::of_progress(format)).unwrap()
-    };
-    assert_eq!(without_steps(true, "text"), "No task would start or stop.\n");
-    assert_eq!([without_steps(false, "text"), without_steps(true, "json")], ["", ""]);
-}
-
 #[tokio::test]
 async fn a_job_does_not_run_with_or_without_a_schedule() {
     run("service run --dry-run hourly", Code::Ok).await.assert_only_dry_run("RunService");
@@ -246,11 +235,4 @@ async fn the_flag_after_an_image_belongs_to_the_container_and_gets_a_warning() {
     let ran = run("service create --no-resolve-image --name web web:1 --dry-run", Code::Ok).await;
     assert_eq!(ran.calls, ["CreateService"]);
     assert!(ran.err.contains("Warning: --dry-run after the image"), "{ran:#?}");
-}
-
-#[test]
-fn a_missing_permission_is_not_blamed_on_the_release() {
-    let blames_release = |status| super::unsupported(&status).contains("managers on this release");
-    assert!(!blames_release(tonic::Status::permission_denied("limited to stack shop")));
-    assert!(blames_release(tonic::Status::unimplemented("")));
 }
