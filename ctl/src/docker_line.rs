@@ -7,8 +7,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::docker_name::{Called, DOCKER, VERSION, renamed};
-use crate::endpoint::Globals;
+use swarm_ctl_base::docker_name::{Called, DOCKER, VERSION, renamed};
+use swarm_ctl_base::endpoint::Globals;
 
 /// Docker's global flags with a value that have no effect here.
 const IGNORED: [&str; 2] = ["-l", "--log-level"];
@@ -158,9 +158,9 @@ pub(crate) fn help(text: &str, plugins: &dyn Fn() -> BTreeMap<String, String>) -
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use swarm_ctl_base::docker_name::{SAME, SWARM, is_docker};
 
     use super::*;
-    use crate::docker_name::{SAME, SWARM, is_docker};
 
     fn words(line: &str) -> Vec<OsString> {
         line.split(' ').map(Into::into).collect()

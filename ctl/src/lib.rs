@@ -1,33 +1,20 @@
 //! `swarmctl`: converts flags to API requests, and answers to text. Uses only information from the API.
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
-mod arguments;
-mod client;
 mod command;
 mod container;
 mod docker;
-mod docker_api;
 mod docker_line;
-mod docker_name;
-mod endpoint;
-mod error;
 mod flags;
 mod help;
 mod host;
-mod level;
-mod output;
-mod own_certificate;
 mod parse;
 mod progress;
-mod prompt;
-mod registry;
-mod retry;
-mod ssh;
-mod system;
-mod text_file;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+
+use swarm_ctl_base::{arguments, docker_name, output};
 
 /// Runs the program.
 pub fn main() -> ExitCode {

@@ -6,8 +6,8 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory, Error, FromArgMatches};
+use swarm_ctl_base::arguments::{is_host, names_a_flag, switch_value, takes_next, walk};
 
-use crate::arguments::{is_host, names_a_flag, switch_value, takes_next, walk};
 use crate::command::Cli;
 use crate::docker;
 
@@ -88,8 +88,9 @@ fn advised(mut said: Error, command: Command, words: &[OsString]) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use swarm_ctl_base::arguments::exit_code;
+
     use super::*;
-    use crate::arguments::exit_code;
 
     fn read(line: &str) -> Result<String, u8> {
         let words: Vec<_> = line.split(' ').map(Into::into).collect();

@@ -14,13 +14,13 @@ use swarm_proto::v1::{
 use swarm_sys::error::chain;
 use swarm_types::rights::{LEVEL, Rights, UserRole};
 
-use crate::client::Client;
-use crate::endpoint::{self, Globals};
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::listing::Format;
-use crate::own_certificate;
 pub(super) use ls::FILTERS;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{self, Globals};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::Format;
+use swarm_ctl_base::own_certificate;
 
 /// Prefix of the line with the managers' addresses in the certificate file.
 pub(crate) const ENDPOINT_LINE: &str = "# swarm-endpoint: ";
@@ -121,7 +121,7 @@ async fn check_managers(client: &Client) -> Outcome {
 fn too_old(manager: &str) -> Failure {
     Failure::Refused(format!(
         "create a certificate with a role: {manager} runs a release that does not support roles: {}",
-        crate::level::UPGRADE_MANAGERS
+        swarm_ctl_base::level::UPGRADE_MANAGERS
     ))
 }
 
@@ -137,7 +137,7 @@ async fn revoke(name: String, globals: &Globals) -> Outcome {
     let request = UpdateClusterRequest { revoke_admin: name.clone(), ..UpdateClusterRequest::default() };
     let client = Client::connect(globals).await?;
     let row = swarm_proto::level::TABLE.iter().filter(|row| row.name == "Cluster.revoked_admins");
-    Box::pin(crate::level::check(&client, row.collect())).await?;
+    Box::pin(swarm_ctl_base::level::check(&client, row.collect())).await?;
     let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
     client.control().update_cluster(request).await?;
     // Fails if the caller's own certificate was revoked.

@@ -18,12 +18,12 @@ mod service;
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 use crate::flags::duration;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 pub(crate) use finding::of_trouble;
 use finding::{Cluster, Finding, Verdict};
 pub(crate) use open_port::open_ports;

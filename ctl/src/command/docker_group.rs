@@ -3,14 +3,14 @@
 use std::ffi::OsString;
 
 use clap::Subcommand;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 use swarm_types::data::DataKind;
 
 use super::docker::{ContainerCommand, ContainerLong, ContainerShort, run_container, run_long, run_short};
 use super::docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use super::{compose, context, data, login, node, service, stack, swarm};
-use crate::docker_api::DockerApi;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
 
 /// All of Docker's commands.
 #[derive(Debug, Subcommand)]

@@ -16,10 +16,10 @@ use tonic::{Code, Status};
 
 pub(super) use change::{name_versions, print_fields};
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 const COLUMNS: &[Column] = &[
     Column { field: "Step", header: "STEP" },

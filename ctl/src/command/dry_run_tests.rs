@@ -11,6 +11,7 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full};
 use prost::Message;
 use serde_json::{Value, json};
+use swarm_ctl_base::output::printed;
 use swarm_proto::v1;
 use swarm_stack::{NAMESPACE_LABEL, REVISION_LABEL};
 use swarm_types::job::schedule::JobSchedule;
@@ -26,7 +27,6 @@ use tonic::transport::Server;
 use tonic::{Code, Status};
 
 use crate::command::Cli;
-use crate::output::printed;
 
 /// Length of the header before a message of gRPC.
 const HEADER_BYTES: usize = 5;

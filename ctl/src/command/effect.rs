@@ -12,11 +12,11 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_ctl_base::error::Failure;
+use swarm_ctl_base::output::printed;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::docker_line::{self, Line};
-use crate::error::Failure;
-use crate::output::printed;
 use crate::parse;
 use daemon::Daemon;
 use table::{Effect, Row};
@@ -103,7 +103,9 @@ impl Runner {
         self.daemon.take();
         printed::take();
         let failure = match parse::parse_by(&mut self.command, &words) {
-            Err(said) => Some(Failure::Program(crate::arguments::exit_code(&said), said.to_string())),
+            Err(said) => {
+                Some(Failure::Program(swarm_ctl_base::arguments::exit_code(&said), said.to_string()))
+            }
             Ok(cli) => {
                 let running = Box::pin(super::run(cli.called_as(Some(called))));
                 let ended = self.runtime.block_on(async { tokio::time::timeout(LIMIT, running).await });
@@ -116,7 +118,7 @@ impl Runner {
         };
         lines.extend(text(">", &printed.out).into_iter().chain(text("!", &printed.err)));
         if let Some(failure) = failure {
-            let line = crate::docker_name::renamed(&failure.line().unwrap_or_default());
+            let line = swarm_ctl_base::docker_name::renamed(&failure.line().unwrap_or_default());
             lines.extend(text("!", line.as_bytes()));
             lines.push(format!("exit {}", failure.exit_code()));
         }

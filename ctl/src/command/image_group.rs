@@ -1,13 +1,13 @@
 //! `swarmctl image …`: manages the images of the nodes.
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 use super::image::{build, history, inspect, load, ls, prune, pull, push, rm, save, tag};
-use crate::client::Client;
 use crate::command::docker::image::{ImportArgs, import};
-use crate::docker_api::DockerApi;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {

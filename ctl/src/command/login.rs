@@ -2,17 +2,17 @@
 
 use std::io::IsTerminal;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::prompt::{ask, unseen};
+use swarm_ctl_base::registry::DockerConfig;
+use swarm_ctl_base::text_file;
 use swarm_proto::v1::{CheckLoginRequest, RegistryAuth};
 use swarm_types::image::name::login_host;
 
 use super::image::node::first_ready;
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::prompt::{ask, unseen};
-use crate::registry::DockerConfig;
-use crate::text_file;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The default registry is Docker Hub.\n\

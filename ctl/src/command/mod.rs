@@ -25,7 +25,6 @@ mod effect;
 mod image;
 mod image_group;
 mod info;
-mod inspect;
 mod login;
 mod man;
 mod network;
@@ -57,10 +56,10 @@ use swarm_sys::build;
 use swarm_sys::error::chain;
 use swarm_types::data::DataKind;
 
-use crate::docker_api::DockerApi;
-use crate::docker_name::Called;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::docker_name::Called;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Runs containers on a cluster of machines
 #[derive(Debug, Parser)]
@@ -287,7 +286,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Dev(command) => develop(command, globals).await,
         Command::AdminCert(args) => admin_cert::run(args, globals).await,
         Command::Completion(args) => {
-            crate::output::bytes(&completion::script(&args));
+            swarm_ctl_base::output::bytes(&completion::script(&args));
             Ok(())
         }
         Command::Man(args) => man::run(&args),

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{self, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest};
 
 use super::{node, service};
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{self, Outcome};
-use crate::output;
 
 /// Time for which the exit of a failed command may be delayed.
 const PATIENCE: Duration = Duration::from_secs(2);

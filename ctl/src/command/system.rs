@@ -9,18 +9,18 @@ use std::os::unix::net::UnixStream;
 use clap::Subcommand;
 use futures::future::join_all;
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::{DiskUsage, GetDiskUsageRequest};
 
 use super::container::events;
 use super::docker::system as docker;
 use super::image::node::{Nodes, chosen};
 use super::info;
-use crate::client::Client;
-use crate::docker_api::DockerApi;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SystemCommand {

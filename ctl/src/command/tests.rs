@@ -523,7 +523,7 @@ async fn the_ingress_network_goes_when_the_user_is_sure() {
         let served = Served::new(Fake::default());
         let cli = served.cli(line);
         let Command::Network(network::NetworkCommand::Rm(args)) = cli.command else { panic!("{line}") };
-        let client = crate::client::Client::connect(&cli.globals).await.unwrap();
+        let client = swarm_ctl_base::client::Client::connect(&cli.globals).await.unwrap();
         assert!(network::rm::run_asking(args, &client, &ask).await.is_ok(), "{line}");
         assert_eq!(*served.fake.removed.lock().unwrap(), removed, "{line} {yes}");
         let questions = questions.into_inner().unwrap();

@@ -11,10 +11,10 @@ use std::os::unix::process::CommandExt;
 
 use clap::Subcommand;
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

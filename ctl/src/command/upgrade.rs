@@ -9,21 +9,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{Contexts, Globals};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::ssh::Destination;
 use swarm_proto::v1;
 use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
 use swarm_types::cluster::version::is_older;
 use swarm_types::node::{Node, NodeState, Role};
 use tokio::time::{Instant, sleep};
 
-use crate::client::Client;
 use crate::command::{dry_run, volume};
-use crate::endpoint::{Contexts, Globals};
-use crate::error::{Failure, Outcome};
 use crate::host::install::Installed;
 use crate::host::package::Release;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::ssh::Destination;
 use node::Target;
 
 /// Interval at which the cluster is looked at while it recovers.
@@ -77,7 +77,7 @@ async fn print_notes(globals: &Globals) -> Outcome {
 
 /// Fails if the upgrade would hide that the state of a manager lacks settings.
 async fn check_levels(globals: &Globals, chosen: &[&Member]) -> Outcome {
-    let older = crate::level::list_older_managers(&Client::connect(globals).await?).await?;
+    let older = swarm_ctl_base::level::list_older_managers(&Client::connect(globals).await?).await?;
     let is_chosen = |id| chosen.iter().any(|member| member.id == id);
     let Some(old) = older.iter().find(|old| old.is_too_old() && is_chosen(old.node.id)) else {
         return Ok(());

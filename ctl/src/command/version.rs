@@ -3,11 +3,11 @@
 use serde_json::json;
 use swarm_proto::v1;
 
-use crate::client::{Client, on_this_machine};
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output;
-use crate::output::template::Template;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::template::Template;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -7,10 +7,10 @@ use swarm_proto::v1::{Finding, GetReasonsRequest, GetReasonsResponse, Remedy};
 use swarm_types::service::Service;
 use tonic::{Code, Status};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// Most findings of a service below the table of `service ps`.
 const MOST_NOTES: usize = 3;
@@ -47,7 +47,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
             return Err(Failure::Refused(format!(
                 "the manager runs an older version that does not report reasons: see `swarmctl service ps --no-trunc \
                  SERVICE`, or {}",
-                crate::level::UPGRADE_MANAGERS
+                swarm_ctl_base::level::UPGRADE_MANAGERS
             )));
         }
         other => other?,

@@ -9,6 +9,9 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http::Method;
 use serde_json::Value;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_api::{DockerApi, Route, empty, pieces, request, streamed};
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::read_files_response::Message as Output;
 use swarm_proto::v1::write_files_request::Message as Input;
 use swarm_proto::v1::{ReadFilesRequest, ReadFilesResponse, WriteFilesRequest, WriteFilesStart};
@@ -16,9 +19,6 @@ use tonic::Status;
 
 use super::subject::Subject;
 use super::task::RunningTask;
-use crate::client::Client;
-use crate::docker_api::{DockerApi, Route, empty, pieces, request, streamed};
-use crate::error::{Failure, Outcome};
 
 /// Bits of the file type in a mode of stat(2), and their value for a folder.
 const KIND: u32 = 0o170_000;

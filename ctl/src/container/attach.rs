@@ -2,12 +2,12 @@
 
 use http::Method;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
+use swarm_ctl_base::error::{Failure, Outcome, exit_with};
 
 use super::detach_keys::DetachKeys;
 use super::session::{End, Session, Signals};
 use super::terminal;
-use crate::docker_api::{DockerApi, Route, empty, objects, request};
-use crate::error::{Failure, Outcome, exit_with};
 use crate::flags::standalone::Attached;
 
 /// Exit codes for a container that could not be started.

@@ -1,12 +1,12 @@
 //! Creates an image from a container, with its changes.
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::Outcome;
 use swarm_proto::v1::CommitContainerRequest;
 
 use super::subject::Subject;
 use super::task;
-use crate::docker_api::Route;
-use crate::error::Outcome;
 
 /// Settings of an image that is made from a container.
 #[derive(Debug, clap::Args)]

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, spawn_blocking};
 
 use super::archive;
 use super::subject::Subject;
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
 
 #[derive(Debug, PartialEq, Eq)]
 enum Place<'a> {

@@ -1,11 +1,11 @@
 //! Lists the files that a container has changed.
 
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::ListChangedFilesRequest;
 
 use super::subject::Subject;
-use crate::docker_api::Route;
-use crate::error::Outcome;
-use crate::output;
 
 /// Prints a line for each file.
 pub(crate) async fn diff(subject: &Subject<'_>) -> Outcome {

@@ -4,16 +4,16 @@ pub(crate) mod flags;
 mod stream;
 
 use serde_json::json;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome, exit_with};
+use swarm_ctl_base::text_file;
 
 use super::attach::{FAILED, NOT_EXECUTABLE, code_of};
 use super::detach_keys::DetachKeys;
 use super::session::{End, Session, Signals};
 use super::subject::Subject;
 use super::terminal;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome, exit_with};
 use crate::flags::env;
-use crate::text_file;
 
 /// A program, and options for its input and output.
 #[derive(Debug, Default)]

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use futures::StreamExt;
 use http::Method;
+use swarm_ctl_base::docker_api::{DockerApi, Route, empty, pieces, request};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 use super::subject::task_instead;
-use crate::docker_api::{DockerApi, Route, empty, pieces, request};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Writes the archive to a file, or to standard output.
 pub(crate) async fn export(api: &DockerApi, container: &str, path: Option<&Path>) -> Outcome {

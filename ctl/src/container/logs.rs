@@ -4,9 +4,9 @@ use swarm_proto::v1::LogsRequest;
 use swarm_proto::v1::logs_message::Message;
 use swarm_types::task::log_cursor::LogCursor;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::retry::{Follower, Next};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::retry::{Follower, Next};
 
 /// The lines that a request selects.
 pub(crate) struct Lines<'a> {
@@ -19,7 +19,7 @@ pub(crate) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(crate) fn new(client: &'a Client, request: LogsRequest) -> Lines<'a> {
-        let began_ms = crate::system::now().0;
+        let began_ms = swarm_ctl_base::system::now().0;
         Lines { client, request, follower: Follower::new(), cursor: LogCursor::default(), began_ms }
     }
 

@@ -1,9 +1,10 @@
 //! Shows the published ports of a container.
 
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+
 use super::subject::task_instead;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 fn route(container: &str) -> Route {
     Route::new(&["containers", container, "json"])

@@ -4,15 +4,15 @@ use std::cell::Cell;
 
 use futures::future::select_all;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{self, DockerApi, Frames, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::signal::unix::{Signal, SignalKind};
 
 use super::detach_keys::DetachKeys;
 use super::signal::{Interrupts, listen};
 use super::terminal::{self, Raw};
-use crate::docker_api::{self, DockerApi, Frames, Route};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 const PIECE_BYTES: usize = 32 << 10;
 

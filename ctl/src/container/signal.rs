@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Number of interrupts that are sent to a program. The next one ends this process.
 const MOST_INTERRUPTS: u32 = 2;

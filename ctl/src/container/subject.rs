@@ -1,9 +1,10 @@
 //! The container that a verb is applied to.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::{Failure, Outcome};
+
 use super::task::{self, RunningTask};
-use crate::client::Client;
-use crate::docker_api::DockerApi;
-use crate::error::{Failure, Outcome};
 
 /// A container, with the connection that reaches it.
 pub(crate) enum Subject<'a> {

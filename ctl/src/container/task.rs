@@ -7,9 +7,9 @@ use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
-use crate::client::{Client, Tasks, task_name};
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::client::{Client, Tasks, task_name};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// A task that has a container on a node.
 #[derive(Debug, Clone)]

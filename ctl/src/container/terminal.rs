@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Read};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::sync::mpsc;
 
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Keeps the terminal in raw mode until dropped.
 pub(crate) struct Raw(Termios);

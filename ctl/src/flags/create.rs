@@ -199,7 +199,8 @@ mod tests {
              --update-monitor 9s --update-failure-action rollback --update-max-failure-ratio 0.25 \
              alpine:3 sleep --help -x",
         );
-        let text = crate::output::json::pretty(&crate::output::inspect::spec(&spec.unwrap()));
+        let text =
+            swarm_ctl_base::output::json::pretty(&swarm_ctl_base::output::inspect::spec(&spec.unwrap()));
         expect![[r#"
             {
                 "Name": "web",

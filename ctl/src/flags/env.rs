@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use crate::output;
+use swarm_ctl_base::output;
 
 /// Function that returns the client's own variables.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;

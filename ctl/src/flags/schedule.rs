@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::output;
 use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::service::ServiceSpec;
 use swarm_types::time::schedule::Schedule;
 use swarm_types::time::zone::TimeZone;
 
 use super::{decimal, duration};
-use crate::output;
 
 /// Flags for the schedule of a job.
 #[derive(Debug, Clone, Default, clap::Args)]

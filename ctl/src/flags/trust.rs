@@ -1,6 +1,6 @@
 //! `--disable-content-trust`, which is on by default, as in Docker.
 
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct TrustFlag {

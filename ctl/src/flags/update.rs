@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_ctl_base::output;
 use swarm_types::container::{ContainerSpec, HostName, Mount};
 use swarm_types::domain::Domain;
 use swarm_types::domain::acme::own_certificate;
@@ -15,7 +16,6 @@ use super::network::{self, Known, Wish};
 use super::publish::{self, Published, Removal};
 use super::spec::SpecFlags;
 use super::{domain, host, label, mount, words};
-use crate::output;
 
 /// Flags of `service update`.
 #[derive(Debug, Clone, Default, clap::Args)]

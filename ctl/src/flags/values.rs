@@ -58,7 +58,7 @@ fn value(kind: Kind, spec: &ServiceSpec) -> String {
     match kind {
         Duration => duration::format(spec.update.delay),
         Size => task.container.shm_bytes.to_string(),
-        Cpus => crate::output::human::cpus(task.resources.limits.nano_cpus),
+        Cpus => swarm_ctl_base::output::human::cpus(task.resources.limits.nano_cpus),
         Ratio => spec.update.max_failure_permille.to_string(),
         Command => task.container.entrypoint.join("|"),
         Ports => ports(&spec.endpoint.ports),

@@ -2,7 +2,7 @@
 
 use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
 
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct BackupFlags {

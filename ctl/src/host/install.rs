@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_identity::digest::Digest;
 
 use super::Host;
 use super::look::Kind;
 use super::package::{Package, Release};
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
 
 const INSTALLER: &[u8] = include_bytes!("../../../deploy/install.sh");
 const UNIT: &[u8] = include_bytes!("../../../deploy/swarmd.service");

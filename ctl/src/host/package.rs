@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::OnceLock;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_identity::digest::Digest;
 use tokio::process::Command;
 
 use super::look::Kind;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// File with the digests of the packages.
 const SUMS: &str = "SHA256SUMS";

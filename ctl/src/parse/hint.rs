@@ -46,7 +46,8 @@ pub(super) fn command(root: &Command, path: &str, name: &str) -> Option<String> 
 mod tests {
     use std::ffi::OsString;
 
-    use crate::arguments::exit_code;
+    use swarm_ctl_base::arguments::exit_code;
+
     use crate::parse::{command, parse_by};
 
     #[test]

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use swarm_ctl_base::output::{self, human};
+
 use super::Progress;
-use crate::output::{self, human};
 
 /// The lines of all services. On a terminal they are redrawn in place. Otherwise a line is printed when it changes.
 #[derive(Debug)]

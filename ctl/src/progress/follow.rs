@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::retry::Retry;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{ListNodesRequest, LogOptions, LogsRequest, WatchMessage, WatchRequest};
 use swarm_types::node::Node;
@@ -12,9 +15,6 @@ use tonic::Streaming;
 use super::screen::Screen;
 use super::trouble::{Details, Trouble, What};
 use super::{Progress, Seen, Verdict, Wait, pre_deploy};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::retry::Retry;
 
 /// Time for which all tasks may wait for a suitable node before the command stops waiting.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ pub(crate) async fn follow(client: &Client, service: &str, flags: &WaitFlags, wa
     tokio::select! {
         outcome = watcher.run() => outcome,
         _ = tokio::signal::ctrl_c() => {
-            crate::output::note(&format!(
+            swarm_ctl_base::output::note(&format!(
                 "Operation continuing in background.\nUse `swarmctl service ps {service}` to check progress."
             ));
             Err(Failure::Exit(130))
@@ -175,7 +175,7 @@ impl Watcher {
             text = notes.into_iter().flatten().fold(text, |text, note| format!("{text}; {note}"));
         }
         if let (What::RolledBack { .. }, Some(service)) = (&trouble.what, &self.progress.service) {
-            crate::output::warnings(service.rollback_warnings());
+            swarm_ctl_base::output::warnings(service.rollback_warnings());
         }
         match trouble.exit_code() {
             Some(code) => Failure::Program(code, text),
@@ -184,7 +184,7 @@ impl Watcher {
     }
 
     fn judge(&mut self) -> Outcome<End> {
-        if let Some(text) = self.progress.runs_later(crate::system::now()) {
+        if let Some(text) = self.progress.runs_later(swarm_ctl_base::system::now()) {
             self.screen.end(&text);
             return Ok(End::Converged);
         }
@@ -223,7 +223,7 @@ impl Watcher {
                 self.screen.end(if job { "job complete" } else { "verify: Service converged" });
                 if let Some(note) = self.progress.migration_note().filter(|_| self.progress.wait.rollback) {
                     let name = self.progress.service_name().unwrap_or(&self.service);
-                    crate::output::note(&format!("Note: {name}: {note}"));
+                    swarm_ctl_base::output::note(&format!("Note: {name}: {note}"));
                 }
                 Ok(End::Converged)
             }

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::level::list_older_managers;
+use swarm_ctl_base::output;
 use tokio::time::{Instant, sleep};
 
 use super::Wait;
@@ -12,10 +16,6 @@ use super::board::Board;
 use super::follow::{WaitFlags, Watcher, nodes};
 use super::screen::Screen;
 use super::start_order::StartOrder;
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
-use crate::level::list_older_managers;
-use crate::output;
 
 /// Pause before a service is watched again, in case the managers report the same failure at once.
 const PAUSE: Duration = Duration::from_millis(200);

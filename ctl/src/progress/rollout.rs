@@ -1,12 +1,12 @@
 //! Takes the result of a change from the managers.
 
+use swarm_ctl_base::output::human;
 use swarm_types::service::release::{Trial, TrialPhase};
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
 use super::trouble::What;
 use super::{Progress, Verdict};
-use crate::output::human;
 
 impl Progress {
     /// True if the managers determine the result, which is final as soon as it arrives.

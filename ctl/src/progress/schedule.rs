@@ -1,9 +1,9 @@
 //! Services whose tasks run by the clock: a command does not wait for them.
 
+use swarm_ctl_base::output;
 use swarm_types::time::Timestamp;
 
 use super::Progress;
-use crate::output;
 
 impl Progress {
     /// Returns the last line of the command if there is nothing to wait for.

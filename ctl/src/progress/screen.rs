@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::output::{self, human};
 use swarm_types::task::state::TaskState;
 
 use super::board::Place;
 use super::{Line, Progress};
-use crate::output::{self, human};
 
 /// Maximum number of slots with a line of their own.
 const MOST_BARS: usize = 20;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_ctl_base::client::Client;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::time::Timestamp;
 
 use super::{Progress, Verdict, Wait};
-use crate::client::Client;
 
 /// Returns the services that run completely, and have done so for long enough: a command that leaves them as they are has
 /// nothing to wait for. Returns none if their tasks cannot be listed, as when a service has just been removed.
@@ -23,7 +23,7 @@ pub(crate) async fn settled(client: &Client, services: &[&Service]) -> BTreeSet<
     for task in listed.into_inner().tasks {
         tasks.entry(task.service_id.clone()).or_default().push(task);
     }
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let is_done =
         |service: &&&Service| is_settled(service, tasks.remove(service.id.as_str()).unwrap_or_default(), now);
     services.iter().filter(is_done).map(|service| service.id).collect()

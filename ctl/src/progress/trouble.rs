@@ -84,7 +84,8 @@ impl FailedTask {
         };
         let more = if oom_killed { " (OOM killed)" } else { "" };
         let words = details.last_words.as_deref().map(str::trim).filter(|words| !words.is_empty());
-        let words = words.map(|words| format!(": \"{}\"", crate::output::human::cut(words, MOST_WORDS)));
+        let words =
+            words.map(|words| format!(": \"{}\"", swarm_ctl_base::output::human::cut(words, MOST_WORDS)));
         format!("code {code}{more}{}", words.unwrap_or_default())
     }
 

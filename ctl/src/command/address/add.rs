@@ -3,17 +3,17 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::retry::Retry;
 use swarm_proto::v1::address_entry::State;
 use swarm_proto::v1::{AddAddressRequest, AddressEntry};
 use swarm_types::network::floating::{self, FloatingSpec};
 use swarm_types::task::placement::Constraint;
 use tokio::time::{Instant, sleep};
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 use crate::flags::create::constraint;
-use crate::output;
-use crate::retry::Retry;
 
 /// Longer than the time limit of a hook.
 const TIMEOUT: Duration = Duration::from_secs(75);

@@ -4,10 +4,10 @@ use serde_json::json;
 use swarm_proto::v1::AddressEntry;
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -29,7 +29,7 @@ const COLUMNS: &[Column] = &[
 const SINCE: usize = 3;
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let (entries, now) = (super::list(client).await?, crate::system::now());
+    let (entries, now) = (super::list(client).await?, swarm_ctl_base::system::now());
     let listing = Listing { columns: COLUMNS, rows: entries.iter().map(|entry| row(entry, now)).collect() };
     output::text(&listing.render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {

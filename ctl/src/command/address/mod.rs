@@ -9,10 +9,10 @@ use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{AddressEntry, ListAddressesRequest};
 use tonic::{Code, Status};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::level::UPGRADE_MANAGERS;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::level::UPGRADE_MANAGERS;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AddressCommand {

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use swarm_proto::v1::RemoveAddressRequest;
 use swarm_types::network::floating;
 
-use crate::client::Client;
-use crate::error::{Outcome, Several};
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Outcome, Several};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

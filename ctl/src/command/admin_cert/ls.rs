@@ -5,10 +5,10 @@ use swarm_gateway_model::filter::Filters;
 use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 const COLUMNS: &[Column] = &[
     Column { field: "Name", header: "NAME" },
@@ -30,11 +30,11 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
     if !answer.lists_admin_certificates {
         return Err(Failure::Refused(format!(
             "list admin certificates: the leader runs an older release that cannot list them: {}",
-            crate::level::UPGRADE_MANAGERS
+            swarm_ctl_base::level::UPGRADE_MANAGERS
         )));
     }
     let all = answer.cluster.unwrap_or_default().admin_certificates;
-    output::text(&listing(all, &filters, crate::system::now()).render(format)?);
+    output::text(&listing(all, &filters, swarm_ctl_base::system::now()).render(format)?);
     Ok(())
 }
 

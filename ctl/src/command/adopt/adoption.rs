@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_types::cluster::adoption::{self, AdoptedPort};
 use swarm_types::network::endpoint::Protocol;
 use swarm_types::node::Node;
 
 use super::old::Swarm;
 use super::site::Site;
-use crate::client::Client;
 use crate::command::service;
 use crate::command::settings;
-use crate::error::Outcome;
-use crate::output;
 
 /// Time in which Docker's other hosts add the rules of its mesh, once a task runs.
 const MESH_DELAY: Duration = Duration::from_secs(3);

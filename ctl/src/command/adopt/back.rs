@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use http::Method;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{docker_api, output, registry};
 
 use super::docker::Docker;
 use super::old::Swarm;
@@ -11,10 +14,7 @@ use super::plan::{belongs_to, in_both};
 use super::site::{Direction, Site};
 use super::switch::{remove, restore};
 use super::{Args, file, secrets};
-use crate::client::Client;
 use crate::command::service;
-use crate::error::{Failure, Outcome};
-use crate::{docker_api, output, registry};
 
 /// `client`: none if the user has stopped the containers of this cluster.
 pub(super) async fn run(args: &Args, swarm: &Swarm, docker: &Docker, client: Option<&Client>) -> Outcome {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Dockerd, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::request::service;
 use swarm_proto::client::NodeApi;
 
 use super::answer::{self, Container, Data, Image, Info, Network, Service, Task, Verbatim, Volume, Volumes};
-use crate::docker_api::{DockerApi, Dockerd, Route};
-use crate::error::{Failure, Outcome};
 
 /// Most hosts that are inspected at once.
 pub(crate) const AT_ONCE: usize = 16;

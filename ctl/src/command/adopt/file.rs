@@ -4,11 +4,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+
 use super::images::COPY_TAG;
 use super::old::Swarm;
-use crate::client::Client;
 use crate::command::stack;
-use crate::error::{Failure, Outcome};
 
 pub(super) fn check_directory(directory: &Path) -> Outcome {
     let failed =

@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use futures::future::join_all;
 use http::Method;
+use swarm_ctl_base::docker_api;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, registry};
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{
     GetImageRequest, ImageProgress, LoadImageHeader, LoadImageRequest, PullImageRequest, TagImageRequest,
@@ -20,9 +23,6 @@ use super::docker::Docker;
 use super::plan::Plan;
 use super::site::Site;
 use crate::command::service::registry_login;
-use crate::docker_api;
-use crate::error::{Failure, Outcome};
-use crate::{output, registry};
 
 /// Beginning of the tag of a registry's image that was copied from Docker. With its own tag it would take precedence over the
 /// registry in later deploys.

@@ -28,13 +28,13 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::defaults::DOCKER_SOCKETS;
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 use crate::flags::duration;
-use crate::output;
 use docker::Docker;
 use old::Swarm;
 use plan::{Choices, Plan};

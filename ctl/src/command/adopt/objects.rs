@@ -1,5 +1,8 @@
 //! Creates the node labels, networks, volumes, configs and services of a plan in this cluster.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::{
     ApplyResponse, CreateDataRequest, CreateNetworkRequest, CreateServiceRequest, CreateVolumeRequest,
@@ -10,11 +13,8 @@ use swarm_types::node::NodeSpec;
 
 use super::plan::{Plan, PlannedService};
 use super::site::Site;
-use crate::client::Client;
 use crate::command::node;
 use crate::command::stack::change::apply;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Creates all but secrets and services.
 pub(super) async fn copy(plan: &Plan<'_>, site: &Site<'_>) -> Outcome {

@@ -1,6 +1,8 @@
 //! The output of `adopt --dry-run`.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::error::Failure;
+use swarm_ctl_base::output::{human, table};
 use swarm_gateway_model::request::service;
 use swarm_types::data::DataKind;
 use swarm_types::image::name::without_digest;
@@ -8,8 +10,6 @@ use swarm_types::image::name::without_digest;
 use super::old::Swarm;
 use super::plan::{Plan, PlannedVolume};
 use super::site::Facts;
-use crate::error::Failure;
-use crate::output::{human, table};
 
 pub(super) struct Report<'a> {
     swarm: &'a Swarm,

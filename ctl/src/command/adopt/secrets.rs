@@ -7,6 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use serde_json::{Value, json};
+use swarm_ctl_base::docker_api::{self, Frames};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::node::{Availability, NodeState};
 use tokio::io::AsyncReadExt;
@@ -18,9 +21,6 @@ use super::objects::put_data;
 use super::old::Swarm;
 use super::plan::{Plan, PlannedData};
 use super::site::Site;
-use crate::docker_api::{self, Frames};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Name of the service and of its image.
 pub(super) const HELPER: &str = "swarmd-adopt-secrets";

@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Parser;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::RemoveServiceRequest;
 use swarm_proto::v1::cluster_change::Change;
 use swarm_types::meta::Annotations;
@@ -20,11 +23,8 @@ use super::plan::{Plan, belongs_to};
 use super::site::Site;
 use super::volumes::Imports;
 use super::{Args, adoption, objects, secrets};
-use crate::client::Client;
 use crate::command::service;
 use crate::command::stack::change::apply;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::{self, Followed, Wait, WaitFlags};
 
 /// Time between two checks of tasks.

@@ -137,7 +137,8 @@ fn the_report_without_a_cluster_lists_what_moves_together() {
     let mut shop = plan(&swarm, None, &swarm.groups()[1], &Choices::default());
     // Docker allocates the subnets of the default networks.
     shop.networks[1..].iter_mut().for_each(|network| network.subnets.clear());
-    let report = Report::new(&swarm, Err(&crate::error::Failure::Refused("no swarmd".into())), vec![shop]);
+    let report =
+        Report::new(&swarm, Err(&swarm_ctl_base::error::Failure::Refused("no swarmd".into())), vec![shop]);
     expect![[r#"
         front, shop: run `swarmctl adopt front shop`
           network edge is shared by front, shop, which must move together

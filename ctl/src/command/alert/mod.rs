@@ -6,13 +6,13 @@ mod receiver;
 use std::time::Duration;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{ChangeAlertsRequest, TestAlertsRequest};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 use crate::flags::duration;
-use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertCommand {

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use prost::Message;
 use swarm_backup::{About, Key, OpenError};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::human;
 use swarm_proto::snapshot;
 use swarm_proto::v1::object::Object;
 use swarm_proto::v1::{self, DataKind, SnapshotChunk};
 
 use super::source::refused;
-use crate::error::Outcome;
-use crate::output::human;
 
 /// Kinds of objects, as users name several of them.
 pub(super) const KINDS: [&str; 7] =

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use swarm_backup::About;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_types::time::Timestamp;
 
 use super::contents::{Contents, KINDS};
 use super::source::{self, KeyFlag};
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -50,7 +50,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let keys = args.key.keys(&about, Some(globals)).await?;
     let (about, contents) = Contents::read(&args.file, &file, &keys)?;
     if args.format.format.is_none() && !args.format.quiet {
-        output::text(&heading(&about, crate::system::now()));
+        output::text(&heading(&about, swarm_ctl_base::system::now()));
     }
     output::text(&listing(&contents).render(&args.format)?);
     Ok(())

@@ -2,10 +2,10 @@
 
 use swarm_proto::v1::GetBackupKeysRequest;
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::error::{Failure, Outcome};
-use crate::text_file;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::text_file;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LoginFlags {

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::{GetBackupTargetRequest, ListBackupsRequest, ListVolumeBackupsRequest, OwnBackup};
 use swarm_types::time::Timestamp;
 
 use super::volumes;
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -51,7 +51,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         Ok(copies) => backups.extend(copies),
         Err(why) => output::warnings(&[format!("cannot list the copies in the backup target: {why}")]),
     }
-    output::text(&listing(&backups, crate::system::now()).render(&args.format)?);
+    output::text(&listing(&backups, swarm_ctl_base::system::now()).render(&args.format)?);
     super::warn_of_unseen_key(&client).await;
     Ok(())
 }

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::object::Object;
 use swarm_proto::v1::{self, DataKind};
 
 use super::contents::Contents;
 use super::source::{self, KeyFlag};
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]
@@ -70,7 +70,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             args.from.display()
         ))
     })?;
-    crate::level::check(client, crate::level::added(None, &spec)).await?;
+    swarm_ctl_base::level::check(client, swarm_ctl_base::level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
     let (is_new, warnings) = match Box::pin(create(client, &name, spec.clone(), saved)).await {

@@ -4,13 +4,13 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use swarm_backup::{About, Key};
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, prompt, text_file};
 use swarm_proto::v1::{FetchBackupRequest, GetBackupKeysRequest};
 
 use super::login::LoginFlags;
-use crate::client::{Client, on_this_machine};
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::{output, prompt, text_file};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct KeyFlag {

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, text_file};
 use swarm_proto::v1::{GetBackupTargetRequest, SetBackupTargetRequest, UnlockBackupTargetRequest};
 
 use super::login::LoginFlags;
-use crate::client::Client;
-use crate::command::network::confirm::confirmed;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::{output, text_file};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TargetCommand {

@@ -4,10 +4,10 @@ use serde_json::json;
 use swarm_proto::v1::{ListVolumeBackupsRequest, VolumeBackup};
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 const COLUMNS: &[Column] = &[
     Column { field: "ID", header: "ID" },
@@ -30,7 +30,7 @@ const SHORT: usize = 8;
 pub(super) async fn list(volumes: &[String], format: &Format, client: &Client) -> Outcome {
     let found = client.control().list_volume_backups(ListVolumeBackupsRequest {}).await?.into_inner();
     output::warnings(&found.warnings);
-    output::text(&listing(&found.backups, volumes, crate::system::now()).render(format)?);
+    output::text(&listing(&found.backups, volumes, swarm_ctl_base::system::now()).render(format)?);
     Ok(())
 }
 

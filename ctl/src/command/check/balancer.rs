@@ -1,11 +1,11 @@
 //! Finds balancers whose clients cannot use a restricted domain, because nodes would have to guess their addresses.
 
+use swarm_ctl_base::client::Client;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
 use swarm_types::domain::middleware::PROVIDER;
 
 use super::finding::{Finding, Verdict};
-use crate::client::Client;
 
 /// Returns a finding for each such balancer. Other checks report managers that do not answer.
 pub(super) async fn findings(client: &Client) -> Vec<Finding> {

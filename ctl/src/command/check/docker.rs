@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{self, ListNetworksRequest};
 use swarm_types::cluster::adoption::{self, AdoptedPort};
 use swarm_types::defaults::DOCKER_SOCKETS;
@@ -14,12 +17,9 @@ use swarm_types::node::{Node, NodeState};
 
 use super::finding::{Cluster, Finding, Verdict};
 use super::in_both::{InBoth, in_both};
-use crate::client::Client;
 use crate::command::network::firewall;
 use crate::command::service;
 use crate::command::settings;
-use crate::error::Outcome;
-use crate::output;
 
 /// Time limit for the notes about closed ports.
 const LIMIT: Duration = Duration::from_secs(5);

@@ -16,8 +16,8 @@ use swarm_types::cluster::version::{self, is_older};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
 
-use crate::output::human;
 pub(crate) use alert::of_trouble;
+use swarm_ctl_base::output::human;
 
 /// Difference between clocks from which logs and certificates mislead.
 const CLOCK_LIMIT_MS: u64 = 5_000;

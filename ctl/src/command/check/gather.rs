@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
@@ -16,10 +19,7 @@ use tonic::Code;
 
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
 use super::{balancer, docker, image, level, service};
-use crate::client::Client;
 use crate::command::{address, backup, domain, node, volume};
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 
 /// Time limit for slow checks, such as that of the backup target, while all nodes respond.
 const LONGEST: Duration = Duration::from_secs(40);
@@ -278,10 +278,10 @@ async fn machine(client: &Client, node: &str) -> Result<Machine, NoMachine> {
     };
     // The first call may have to open a connection, which would falsify the comparison of the clocks.
     request().await?;
-    let sent = crate::system::now();
+    let sent = swarm_ctl_base::system::now();
     let state = request().await?;
     Ok(Machine {
-        clock: Clock::read(Timestamp(state.clock_ms), sent, crate::system::now()),
+        clock: Clock::read(Timestamp(state.clock_ms), sent, swarm_ctl_base::system::now()),
         now: Timestamp(state.clock_ms),
         disk_bytes: state.disk_bytes,
         free_disk_bytes: state.free_disk_bytes,

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_api::Dockerd;
 use swarm_types::cluster::adoption::{self, stack_of};
 use swarm_types::node::{Node, NodeState};
 use tokio::time::timeout;
 
-use crate::client::Client;
 use crate::command::adopt::docker::{AT_ONCE, Docker};
 use crate::command::service;
-use crate::docker_api::Dockerd;
 
 /// Time limit for the list of a host's containers.
 const LIST_LIMIT: Duration = Duration::from_secs(5);

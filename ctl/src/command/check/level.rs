@@ -1,10 +1,10 @@
 //! Finds managers that are below the feature level of the cluster, or keep it from rising.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::level;
 use swarm_proto::level::release;
 
 use super::finding::{Finding, Verdict};
-use crate::client::Client;
-use crate::level;
 
 const CHECK: &str = "feature level";
 

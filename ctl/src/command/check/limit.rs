@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::Client;
 use swarm_types::task::Task;
 use swarm_types::task::resources::unenforced;
 
 use super::finding::Cluster;
-use crate::client::Client;
 
 pub(super) async fn print(client: &Client, cluster: &Cluster) {
     let nodes = cluster.nodes.iter().map(|facts| &facts.node);

@@ -3,7 +3,7 @@
 use swarm_proto::v1::NodeNetworkCheck;
 use swarm_types::network::published_ports::OPEN_PORTS;
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
 
 /// Command that closes such ports.
 pub(super) const REMEDY: &str = "swarmctl update --published-ports=firewall";

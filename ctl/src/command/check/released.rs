@@ -1,13 +1,13 @@
 //! Finds services that lack replicas or whose update is paused, if the managers are of 0.4.0 or earlier and have no verdicts.
 
 use futures::{StreamExt, stream};
+use swarm_ctl_base::client::Client;
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, ServiceEntry};
 use swarm_types::alert::{AlertKind, Alerts};
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
 use super::finding::{Finding, Verdict};
-use crate::client::Client;
 
 /// Most services that are read at the same time.
 const AT_ONCE: usize = 8;

@@ -1,7 +1,8 @@
 //! Prints findings for a terminal that is too narrow for the table: texts are wrapped, and each remedy has its own lines.
 
+use swarm_ctl_base::output::harmless;
+
 use super::finding::Finding;
-use crate::output::harmless;
 
 /// Least width of the column with the texts. In a narrower terminal, they begin below the other columns.
 const LEAST: usize = 30;

@@ -1,5 +1,6 @@
 //! The managers' verdicts of services as results of `swarmctl check`.
 
+use swarm_ctl_base::client::Client;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::verdict::Health;
 use swarm_proto::v1::{self, ListVerdictsRequest, ServiceEntry};
@@ -8,7 +9,6 @@ use tonic::Code;
 
 use super::finding::{Finding, Verdict};
 use super::released;
-use crate::client::Client;
 
 /// What the managers report of services.
 pub(super) enum Services {

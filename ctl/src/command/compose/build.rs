@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{arguments, output};
 use swarm_stack::model::{Build, BuildSecret, Service};
 
 use super::bake;
@@ -13,8 +15,6 @@ use super::node::Node;
 use super::project::Project;
 use super::resource::VERSION;
 use crate::command::image::build;
-use crate::error::{Failure, Outcome};
-use crate::{arguments, output};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct BuildArgs {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_stack::model::{self, Service};
 use swarm_stack::{Unresolved, Variable};
 use swarm_types::image::name::with_default_tag;
@@ -12,8 +14,6 @@ use super::mount;
 use super::node::Node;
 use super::project::{FileFlags, Project};
 use crate::command::docker::image::pull::look_up;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose config --quiet && echo valid")]

@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::Format;
 
 use super::label;
 use super::mount;
@@ -10,11 +15,6 @@ use super::node::{self, Node};
 use super::plan::Found;
 use super::project::{Project, in_files};
 use crate::command::docker::volume;
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::listing::Format;
 
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Named volumes are kept unless --volumes is given.")]

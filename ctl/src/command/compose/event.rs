@@ -1,14 +1,14 @@
 //! `events`: prints what happens to the containers of a project.
 
 use serde_json::{Map, Value, json};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::time::Timestamp;
 
 use super::follow::{INTERRUPTED, Signals};
 use super::label;
 use super::node::Node;
 use crate::command::docker::system::{EventTimes, read_events};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose events --since 10m web")]

@@ -4,6 +4,9 @@
 use std::path::Path;
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 use super::down;
 use super::node::Node;
@@ -16,9 +19,6 @@ use crate::container::detach_keys::DetachKeys;
 use crate::container::exec::{Exec, exec, variables};
 use crate::container::subject::Subject;
 use crate::container::{self, terminal};
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose exec db psql -U postgres")]

@@ -7,6 +7,9 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch::Sender;
 
@@ -17,9 +20,6 @@ use super::plan::Found;
 use super::project::Project;
 use super::start;
 use super::watch::Watcher;
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Exit code after Ctrl-C.
 pub(super) const INTERRUPTED: u8 = 130;

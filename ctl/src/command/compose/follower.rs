@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::follow::short_name;
@@ -10,8 +12,6 @@ use super::logs::{Printer, print};
 use super::node::Node;
 use super::plan::Found;
 use crate::command::docker::logs;
-use crate::error::Outcome;
-use crate::output;
 
 /// Time between two looks at a container that restarts.
 const INTERVAL: Duration = Duration::from_millis(250);

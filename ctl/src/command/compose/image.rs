@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_stack::model::PullPolicy;
 use swarm_types::time::Timestamp;
 
@@ -12,11 +16,7 @@ use super::node::Node;
 use super::project::Project;
 use crate::command::docker::image::pull::{Shown, pull};
 use crate::command::docker::image::{Push, push_image};
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::since;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PullArgs {
@@ -73,7 +73,7 @@ pub(super) async fn ensure(
     wanted: &Wanted<'_>,
 ) -> Outcome<BTreeMap<String, String>> {
     let (mut ids, mut pulled) = (BTreeMap::new(), BTreeSet::new());
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     for (name, service) in project.built_first(services) {
         let image = project.image(name, service);
         let policy = wanted.policy.map(policy).or_else(|| service.resolved_pull_policy());

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use serde::Deserialize;
+use swarm_ctl_base::docker_api::{self, Route};
+use swarm_ctl_base::error::Outcome;
 use swarm_stack::{Kept, Readings, Settings, Source};
 
 use super::body::{self, Request};
 use super::node::Node;
 use super::project::{Project, warn};
-use crate::docker_api::{self, Route};
-use crate::error::Outcome;
 
 /// Settings that a request and `Config` of a container have in the same form.
 #[derive(Debug, Default, Deserialize)]

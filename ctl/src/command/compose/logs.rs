@@ -1,11 +1,12 @@
 //! `logs`: prints the output of a project's containers, each line with the container's name.
 
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+
 use super::node::{self, Node};
 use super::plan::Found;
 use crate::command::docker::logs::{LineFlags, read};
-use crate::docker_api::Route;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose logs -f --tail 20 web")]

@@ -37,16 +37,16 @@ mod watch;
 
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::Format;
+use swarm_ctl_base::stack_source::Machine;
+use swarm_ctl_base::{arguments, docker_name, output};
 
 use self::node::Node;
 use self::project::FileFlags;
 use super::docker::plugin;
-use crate::command::stack::source::Machine;
-use crate::docker_api::DockerApi;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::Format;
-use crate::{arguments, docker_name, output};
 
 /// Commands of Compose that only Docker's plugin has.
 const PLUGIN_ONLY: [&str; 4] = ["alpha", "bridge", "publish", "viz"];

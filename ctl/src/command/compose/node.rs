@@ -2,13 +2,13 @@
 
 use futures::future::join_all;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 use super::label;
 use super::order::{self, Needs};
 use super::plan::Found;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// A project on the called node.
 pub(super) struct Node<'a> {

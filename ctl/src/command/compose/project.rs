@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::stack_source::Machine;
 use swarm_stack::model::{self, Service};
 use swarm_stack::{Choice, Corrections, Kept, Loaded, Message, Source, Unresolved, Written};
 
 use super::order::{self, Needs};
 use super::plan::Found;
-use crate::command::stack::source::Machine;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Names of the file in a folder, and of the file that is merged over it, in the order in which Compose looks for them.
 const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 use super::label;
 use super::node::Node;
 use super::project::Project;
 use crate::command::docker::ps::fields;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -113,7 +113,7 @@ pub(super) async fn run(mut args: Args, project: Option<&Project>, node: &Node<'
 }
 
 fn row(container: &Value, is_whole: bool) -> Row {
-    let mut own = fields(container, is_whole, crate::system::now());
+    let mut own = fields(container, is_whole, swarm_ctl_base::system::now());
     let status = own["Status"].as_str().unwrap_or_default().to_owned();
     let health =
         status.rsplit_once('(').map(|(_, rest)| rest.trim_end_matches(')').trim_start_matches("health: "));

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::stack_source::Machine;
 use swarm_gateway_model::request::create::{Create, Host, Restart, Words};
 
 use super::body;
@@ -15,16 +19,12 @@ use super::project::Project;
 use super::resource;
 use super::start;
 use super::up::MakeFlags;
-use crate::command::stack::source::Machine;
 use crate::container::attach::{Start, connect};
 use crate::container::detach_keys::DetachKeys;
 use crate::container::terminal;
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
 use crate::flags::publish::Published;
 use crate::flags::publish_source;
 use crate::flags::standalone::network::bindings;
-use crate::output;
 
 /// Label with the part of a name in which the containers of `run` differ.
 const SLUG: &str = "com.docker.compose.slug";
@@ -143,7 +143,7 @@ pub(super) async fn run(mut args: Args, project: &Project, node: &Node<'_>) -> O
     image::ensure(node, project, &own, &wanted).await?;
     resource::make(node, project, &own).await?;
     let has_terminal = !args.no_tty && !args.detach && terminal::is_there() && output::is_terminal();
-    let slug = crate::system::random().map_err(|e| Failure::io("generate a name", &e))?;
+    let slug = swarm_ctl_base::system::random().map_err(|e| Failure::io("generate a name", &e))?;
     let slug = format!("{slug:016x}")[..12].to_owned();
     let own_name = args.name.clone().unwrap_or_else(|| format!("{}-{name}-run-{slug}", project.name));
     identify(&mut request.create, node, project, name);
@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_port_can_be_published_several_times() {
-        let args: Args = crate::arguments::parse_flags(["-p", "8080:80", "-p", "8081:80", "web"]).unwrap();
+        let args: Args =
+            swarm_ctl_base::arguments::parse_flags(["-p", "8080:80", "-p", "8081:80", "web"]).unwrap();
         let host = json!({"PortBindings": {"90/tcp": [{"HostIp": "", "HostPort": "9000"}]}});
         let mut host: Host = serde_json::from_value(host).unwrap();
         args.host(&mut host, &|_| None).unwrap();

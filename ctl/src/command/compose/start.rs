@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_gateway_model::request::create::Restart;
 use swarm_stack::model::Condition;
 
@@ -11,9 +14,6 @@ use super::node::{self, Node};
 use super::order::{self, Needs};
 use super::plan::Found;
 use super::project::Project;
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Time between two looks at the state of a container.
 const INTERVAL: Duration = Duration::from_millis(250);

@@ -1,13 +1,13 @@
 //! `start`, `stop`, `restart`, `kill`, `pause` and `unpause`: change the state of a project's containers.
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 use super::node::{self, Node};
 use super::plan::Found;
 use super::project::{Project, in_files};
 use super::start;
-use crate::docker_api::Route;
-use crate::error::{Failure, Outcome};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Names {

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+
 use super::create::{Settings, converge};
 use super::node::Node;
 use super::plan::{Replace, orphans};
 use super::project::Project;
 use super::watch::Watcher;
 use super::{body, follow, image, resource, start};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Flags of `up` and `create` about images and containers.
 #[derive(Debug, Default, clap::Args)]

@@ -7,6 +7,8 @@ mod rule;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_stack::model::Service;
 use tokio::sync::watch;
 
@@ -20,8 +22,6 @@ use super::project::Project;
 use super::start;
 use super::up::MakeFlags;
 use crate::command::image::build::ignore_text;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Rules are defined in each service's `develop.watch`. Example:\n\

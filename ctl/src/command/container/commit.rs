@@ -1,11 +1,12 @@
 //! `swarmctl commit`: creates an image from a task's container.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+
 use crate::container::commit::{CommitFlags, commit};
 use crate::container::subject::Subject;
 use crate::container::task;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,9 +1,10 @@
 //! `swarmctl cp`: copies files between a task and this machine.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+
 use crate::container::cp::{Cp, cp};
 use crate::container::subject::Subject;
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 #[command(

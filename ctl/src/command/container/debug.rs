@@ -1,11 +1,12 @@
 //! `swarmctl debug`: runs a program of another image in a task's namespaces.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+
 use crate::container::exec::{Exec, exec};
 use crate::container::subject::Subject;
 use crate::container::terminal;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

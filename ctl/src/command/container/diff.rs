@@ -1,9 +1,10 @@
 //! `swarmctl diff`: lists the files that a task has changed in its container.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+
 use crate::container::diff::diff;
 use crate::container::subject::Subject;
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A: added, C: changed, D: deleted. Changes in volumes are not listed.")]

@@ -3,6 +3,11 @@
 mod audit;
 
 use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::template::Template;
+use swarm_ctl_base::retry::{Follower, Next};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::image_reference::is_like;
 use swarm_proto::v1::events_response::Message;
@@ -10,12 +15,7 @@ use swarm_proto::v1::{ClusterEvent, EventsRequest, EventsResponse};
 use swarm_types::image::name::is_same;
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 use crate::flags::since;
-use crate::output;
-use crate::output::template::Template;
-use crate::retry::{Follower, Next};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl events --since 10m --filter type=task --filter event=failed")]
@@ -48,7 +48,7 @@ enum Format {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let time = |text: Option<&str>| text.map(|text| since::parse(text, now)).transpose();
     let since = time(args.since.as_deref()).map_err(Failure::Usage)?;
     let until = time(args.until.as_deref()).map_err(Failure::Usage)?;

@@ -1,10 +1,11 @@
 //! `swarmctl exec`: runs a program in a task.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+
 use crate::container::exec::exec;
 use crate::container::exec::flags::ExecFlags;
 use crate::container::subject::Subject;
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  swarmctl exec -it web.3 sh\n  swarmctl exec web -- cat /etc/hosts")]

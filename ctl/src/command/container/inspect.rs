@@ -1,6 +1,10 @@
 //! `swarmctl inspect`: shows objects of any kind by name or id.
 
 use serde_json::Value;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{
     DataKind, GetDataRequest, GetNetworkRequest, GetNodeRequest, GetServiceRequest, GetTaskRequest,
@@ -13,11 +17,7 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::volume::Volume;
 
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
 use crate::command::network;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

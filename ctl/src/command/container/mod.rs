@@ -15,11 +15,11 @@ mod top;
 mod wait;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 use super::service;
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainerCommand {

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::open_port_request::Message as Input;
 use swarm_proto::v1::open_port_response::Message as Output;
 use swarm_proto::v1::{OpenPortRequest, OpenPortResponse, OpenPortStart};
@@ -15,10 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-use crate::client::Client;
 use crate::container::task::{self, RunningTask};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -5,6 +5,11 @@ mod known;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarm_ctl_base::client::{Client, Tasks, standalone, task_name};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
 use swarm_types::id::TaskId;
@@ -14,12 +19,7 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use crate::client::{Client, Tasks, standalone, task_name};
 use crate::command::docker;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 use known::Known;
 
 #[derive(Debug, Default, clap::Args)]
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outco
     let filters = Filters::from_flags(&args.filter, LIST)?;
     let Tasks { tasks, node_names } = client.tasks(None).await?;
     let known = Known::read(client, &tasks, node_names, &filters).await?;
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let mut listing = listing(tasks, &known, filters, &args, now)?;
     if !client.standalone_containers(globals).await.is_empty() {
         let all = args.all || args.last.is_some();

@@ -1,14 +1,14 @@
 //! `swarmctl top`: lists the processes of a task.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::{ListProcessesRequest, Process};
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
 use crate::container::task;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

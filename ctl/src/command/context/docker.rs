@@ -4,14 +4,14 @@ use std::io::Read;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use swarm_ctl_base::endpoint::{Context, Contexts};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::text_file;
 use swarm_identity::credentials::{Credentials, certs_to_pem, key_to_pem};
 use swarm_sys::error::chain;
 use tar::{Archive, Builder, Header};
 
 use crate::command::admin_cert::ENDPOINT_LINE;
-use crate::endpoint::{Context, Contexts};
-use crate::error::{Failure, Outcome};
-use crate::text_file;
 
 /// Files of a certificate, by their keys in `--docker`, with their names in an archive.
 const FILES: [(&str, &str); 3] = [("ca", "ca.pem"), ("cert", "cert.pem"), ("key", "key.pem")];
@@ -178,7 +178,7 @@ mod tests {
         };
         let found = parse(&format!("host=tcp://m:2377,key={}", file.display())).unwrap();
         assert_eq!(found, Endpoint { url: "tcp://m:2377".into(), pem: Some("KEY\n".into()) });
-        assert_eq!(parse("from=default").unwrap().url, crate::endpoint::DEFAULT_SOCKET);
+        assert_eq!(parse("from=default").unwrap().url, swarm_ctl_base::endpoint::DEFAULT_SOCKET);
         assert!(parse("hosts=x").unwrap_err().to_string().contains("unrecognized config key: hosts"));
         assert!(parse("host=unix:///a,skip-tls-verify=true").is_err());
     }

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{self, CreateDataRequest, cluster_change::Change};
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::meta::Annotations;
 
 use super::source;
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome};
 use crate::flags::label;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: printf %s \"$PASSWORD\" | swarmctl secret create db-password -")]

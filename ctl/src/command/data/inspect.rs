@@ -4,10 +4,10 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1::DataEntry;
 use swarm_types::data::{DataKind, DataObject};
 
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

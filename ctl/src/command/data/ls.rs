@@ -1,6 +1,10 @@
 //! `swarmctl secret ls` and `swarmctl config ls`: list secrets or configs.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::data::{LIST, fits};
 use swarm_proto::v1::{self, DataEntry, ListDataRequest};
@@ -8,10 +12,6 @@ use swarm_types::data::{DataKind, DataObject};
 use swarm_types::time::Timestamp;
 
 use super::inspect::object;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -51,7 +51,7 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
     let request =
         ListDataRequest { kind: v1::DataKind::from(kind).into(), all: args.all, knows_stacks: true };
     let entries = client.control().list_data(request).await?.into_inner().data;
-    output::text(&listing(kind, entries, &filters, crate::system::now())?.render(&args.format)?);
+    output::text(&listing(kind, entries, &filters, swarm_ctl_base::system::now())?.render(&args.format)?);
     Ok(())
 }
 

@@ -8,13 +8,13 @@ mod source;
 pub(super) mod update;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::{self, GetDataRequest, cluster_change::Change};
 use swarm_types::data::DataKind;
 
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DataCommand {

@@ -1,12 +1,12 @@
 //! `swarmctl secret rm` and `swarmctl config rm`: remove secrets or configs.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{self, RemoveDataRequest, cluster_change::Change};
 use swarm_types::data::DataKind;
 
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

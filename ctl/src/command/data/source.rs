@@ -6,8 +6,8 @@ use std::path::Path;
 
 use swarm_types::data::{Content, DataKind};
 
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// Reads the whole content without any change. No newline is added or removed.
 pub(super) fn read(kind: DataKind, path: &Path) -> Outcome<Content> {

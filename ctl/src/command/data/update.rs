@@ -2,15 +2,15 @@
 
 use std::path::PathBuf;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{self, UpdateDataRequest};
 use swarm_types::data::DataKind;
 
 use super::source;
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::label;
-use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

@@ -14,8 +14,8 @@ use swarm_deploy_dev::{
 
 use swarm_types::domain::HTTPS;
 
-use crate::endpoint::Contexts;
-use crate::error::Failure;
+use swarm_ctl_base::endpoint::Contexts;
+use swarm_ctl_base::error::Failure;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DevCommand {
@@ -203,7 +203,7 @@ impl DevCommand {
             DevCommand::Forward(args) => {
                 let (host, port) = (&args.host, args.port);
                 let ready = || {
-                    crate::output::note(&format!(
+                    swarm_ctl_base::output::note(&format!(
                         "https://NAME.localhost:{port} forwards to {host} until Ctrl-C, for services with `--domain \
                          NAME.localhost`. The browser warns about the certificate unless it trusts `swarmctl domain ca`"
                     ));

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use swarm_ctl_base::endpoint::{Context, Contexts, Globals};
 use swarm_deploy_dev::{Cluster, Places, Programs, Role, Settings, Step, mark};
 
 use super::{DevError, FORWARDED, UpArgs, show};
-use crate::endpoint::{Context, Contexts, Globals};
 
 /// Creates the cluster on a separate thread. After an interrupt, cancels it and removes what was created.
 pub(super) async fn up(args: UpArgs, places: Places, out: &mut (dyn Write + Send)) -> Result<(), DevError> {

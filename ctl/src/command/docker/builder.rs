@@ -2,15 +2,15 @@
 
 use clap::Subcommand;
 use serde_json::Value;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 use super::state::reclaimed;
 use crate::command::image::build;
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::Outcome;
 use crate::flags::size;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BuilderCommand {

@@ -6,20 +6,20 @@ use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
 use serde_json::{Value, json};
+use swarm_ctl_base::arguments;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 use swarm_types::image::name::with_default_tag;
 
 use self::refused::PluginFlags;
-use crate::arguments;
 use crate::command::docker::builder::{self, BuilderCommand, PruneArgs};
 use crate::command::docker::image::pull::{Shown, look_up};
 use crate::command::docker::image::{push_tag, split};
 use crate::command::docker::plugin;
 use crate::command::image::build;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 /// Name of the only builder, as Docker names the one of the daemon.
 const NAME: &str = "default";

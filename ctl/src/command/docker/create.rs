@@ -4,16 +4,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::text_file;
 
 use swarm_types::image::name::with_default_tag;
 
 use super::image::pull;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
 use crate::flags::standalone::{Attached, Files, StandaloneFlags};
 use crate::flags::trust::TrustFlag;
-use crate::output;
-use crate::text_file;
 
 /// Flags and arguments that `create` and `run` share.
 #[derive(Debug, clap::Args)]

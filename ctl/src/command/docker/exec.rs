@@ -1,10 +1,11 @@
 //! `container exec`: runs a program in a container.
 
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::Outcome;
+
 use crate::container::exec::exec;
 use crate::container::exec::flags::ExecFlags;
 use crate::container::subject::Subject;
-use crate::docker_api::DockerApi;
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container exec -it cache sh")]

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+
 use crate::container;
 use crate::container::commit::CommitFlags;
 use crate::container::cp::Cp;
 use crate::container::subject::Subject;
-use crate::docker_api::DockerApi;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

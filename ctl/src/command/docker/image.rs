@@ -12,6 +12,11 @@ pub(crate) use transfer::{ImportArgs, Push, import, push_image};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::platform::{fits, to_json};
 use swarm_types::image::name::{ImageName, without_digest};
 use swarm_types::time::Timestamp;
@@ -19,11 +24,6 @@ use swarm_types::time::Timestamp;
 use super::inspect;
 use super::state::reclaimed;
 use crate::command::image::build;
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome, Several};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 /// Commands about images without a word before them.
 #[derive(Debug, Subcommand)]
@@ -245,7 +245,7 @@ const HISTORY: &[Column] = &[
 async fn history(args: HistoryArgs, api: &DockerApi) -> Outcome {
     check_platform(api, &args.image, &args.platform).await?;
     let steps = api.get(of_platform(Route::new(&["images", &args.image, "history"]), &args.platform)).await?;
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let steps = steps.as_array().into_iter().flatten();
     let rows = steps.map(|step| history_row(step, args.no_trunc, args.human, now)).collect();
     let columns = if args.human { HISTORY } else { PLAIN_HISTORY };
@@ -354,10 +354,10 @@ async fn prune(args: PruneArgs, api: &DockerApi) -> Outcome {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarm_ctl_base::output::listing::Format;
     use swarm_types::time::Timestamp;
 
     use super::{HISTORY, Listing, PLAIN_HISTORY, history_row, split};
-    use crate::output::listing::Format;
 
     #[test]
     fn steps_are_for_people_or_for_programs() {

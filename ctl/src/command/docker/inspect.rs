@@ -2,13 +2,13 @@
 //! called node.
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::table;
 
 use super::image::{check_platform, of_platform};
-use crate::command::inspect::{Found, InspectFlags};
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::table;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container inspect -f '{{.State.Status}}' cache")]

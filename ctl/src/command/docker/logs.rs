@@ -3,12 +3,12 @@
 use futures::StreamExt;
 use http::Method;
 use http::header::CONTENT_TYPE;
+use swarm_ctl_base::docker_api::{DockerApi, Frames, Route, empty, pieces, request};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 use crate::container::subject::task_instead;
-use crate::docker_api::{DockerApi, Frames, Route, empty, pieces, request};
-use crate::error::{Failure, Outcome};
 use crate::flags::since;
-use crate::output;
 
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]
@@ -66,7 +66,7 @@ pub(in crate::command) fn seconds(flag: &str, text: &str) -> Outcome<String> {
     if text.is_empty() {
         return Ok(String::new());
     }
-    let time = since::parse(text, crate::system::now());
+    let time = since::parse(text, swarm_ctl_base::system::now());
     let time = time.map_err(|why| Failure::Usage(format!("{flag} {text}: {why}")))?.as_millis();
     Ok(format!("{}.{:03}", time / 1000, time % 1000))
 }

@@ -22,8 +22,8 @@ pub(in crate::command) mod volume;
 
 use clap::Subcommand;
 
-use crate::docker_api::DockerApi;
-use crate::error::Outcome;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::Outcome;
 
 /// Commands about containers that `swarmctl` has also without `container` before them.
 #[derive(Debug, Subcommand)]

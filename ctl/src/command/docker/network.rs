@@ -1,19 +1,20 @@
 //! `docker network …`: networks of the called node and of its cluster.
 
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
+
 use clap::Subcommand;
 use ipnet::IpNet;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
 use super::state::deleted;
-use crate::command::inspect::{Found, InspectFlags};
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::label;
 use crate::flags::standalone::{pairs, set};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {

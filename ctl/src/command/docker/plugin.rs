@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::endpoint::Target;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::registry;
 
 use crate::docker;
-use crate::docker_api::DockerApi;
-use crate::endpoint::Target;
-use crate::error::{Failure, Outcome};
-use crate::registry;
 
 /// Folders for all users, in Docker's order.
 const FOLDERS: [&str; 4] = [

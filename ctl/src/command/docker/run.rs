@@ -1,13 +1,14 @@
 //! `run`: creates a container and starts it, connected to this process unless `--detach` is given.
 
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+
 use super::create::{self, CreateFlags};
 use crate::container::attach::{FAILED, Program, Start, start};
 use crate::container::detach_keys::DetachKeys;
 use crate::container::terminal;
-use crate::docker_api::DockerApi;
-use crate::error::{Failure, Outcome};
 use crate::flags::standalone::Attached;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,10 +1,11 @@
 //! `start`: starts containers that were created or have ended. `attach`: connects to one that runs.
 
+use swarm_ctl_base::docker_api::DockerApi;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
+
 use crate::container::attach::{Start, connect, start};
 use crate::container::detach_keys::DetachKeys;
-use crate::docker_api::DockerApi;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl start -ai tool")]

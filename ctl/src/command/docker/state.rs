@@ -2,13 +2,13 @@
 //! `update` and `container prune`.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output::{self, human};
 
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::standalone::limit::LimitFlags;
 use crate::flags::standalone::restart;
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StopArgs {

@@ -5,10 +5,10 @@ use std::io::IsTerminal;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use crate::docker_api::{DockerApi, Route};
-use crate::error::Outcome;
-use crate::output::listing::{Column, Listing, Row};
-use crate::output::{self, human};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::command) struct Flags {
@@ -91,7 +91,7 @@ async fn running(api: &DockerApi, all: bool) -> Outcome<Vec<String>> {
 async fn measure(api: &DockerApi, name: &str, all: bool) -> Outcome<Value> {
     let usage = api.get(Route::new(&["containers", name, "stats"]).with("stream", 0)).await;
     match usage {
-        Err(crate::error::Failure::Daemon { status: 409, .. }) if all => {
+        Err(swarm_ctl_base::error::Failure::Daemon { status: 409, .. }) if all => {
             let about = api.get(Route::new(&["containers", name, "json"])).await?;
             Ok(json!({"id": about["Id"], "name": about["Name"]}))
         }

@@ -3,17 +3,17 @@
 use clap::Subcommand;
 use http::Method;
 use serde_json::{Value, json};
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::template::Template;
+use swarm_ctl_base::output::{self, human};
 use swarm_types::task::placement::go_architecture;
 use swarm_types::time::Timestamp;
 
 use super::logs::seconds;
 use super::state::reclaimed;
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route, empty, objects, request};
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::template::Template;
-use crate::output::{self, human};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SystemCommand {
@@ -139,7 +139,7 @@ pub(crate) async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
     }
     output::text(&format!(
         "Client:\n Version:    {}\n Debug Mode: false\n\nServer:\n",
-        crate::docker_name::VERSION
+        swarm_ctl_base::docker_name::VERSION
     ));
     for (name, place) in FIELDS {
         let text = match info.pointer(place) {
@@ -158,7 +158,7 @@ pub(crate) async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
 }
 
 pub(crate) async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
-    let version = crate::docker_name::VERSION;
+    let version = swarm_ctl_base::docker_name::VERSION;
     let arch = go_architecture(std::env::consts::ARCH);
     let client = json!({
         "Version": version, "ApiVersion": API, "DefaultAPIVersion": API, "GitCommit": "", "GoVersion": "", "Os": "linux",

@@ -2,16 +2,16 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 use super::state::{deleted, reclaimed};
-use crate::command::inspect::{Found, InspectFlags};
-use crate::command::network::confirm::confirmed;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::label;
 use crate::flags::standalone::{pairs, set};
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use swarm_proto::v1::{ListDomainsRequest, SetAcmeAccountRequest};
 use swarm_types::domain::acme;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::{output, text_file};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, text_file};
 
 /// Name for the cluster's own authority.
 const CLUSTER: &str = "cluster";

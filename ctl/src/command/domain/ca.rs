@@ -2,9 +2,9 @@
 
 use swarm_proto::v1::GetClusterRequest;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

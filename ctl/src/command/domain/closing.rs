@@ -5,9 +5,9 @@ use swarm_types::domain::is_port_of_domains;
 use swarm_types::meta::Labels;
 use swarm_types::service::ServiceSpec;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 /// Entry points that managers of this version take for public while no Traefik runs.
 const PUBLIC: [&str; 4] = ["web", "websecure", "http", "https"];

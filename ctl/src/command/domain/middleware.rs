@@ -13,11 +13,11 @@ use swarm_proto::v1::{
 use swarm_types::domain::middleware::{self, MIDDLEWARES, PROVIDER, TRANSPORTS};
 use swarm_types::meta::Labels;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 use file::Parts;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 /// Kind of the entries that are no middlewares.
 const TRANSPORT: &str = "serverstransport";

@@ -14,10 +14,10 @@ use clap::Subcommand;
 use swarm_types::domain::Domain;
 use swarm_types::task::Task;
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output::human;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::human;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DomainCommand {

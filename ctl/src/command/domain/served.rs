@@ -6,6 +6,9 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::human;
 use swarm_proto::v1::{ListNodesRequest, ListServedDomainsRequest};
 use swarm_types::domain::{Domain, HTTPS};
 use swarm_types::node::{Node, NodeState};
@@ -13,11 +16,8 @@ use swarm_types::service::Service;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::Client;
 use crate::command::network::unanswered;
 use crate::command::service;
-use crate::output;
-use crate::output::human;
 
 /// Time limit for all nodes to serve a domain. They need a certificate first.
 const PATIENCE: Duration = Duration::from_secs(20);

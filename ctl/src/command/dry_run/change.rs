@@ -1,15 +1,15 @@
 //! The fields that a dry run changes. They go to standard error, because scripts read the steps.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::{DataKind, ListDataRequest, ServiceChange};
 use swarm_stack::plan::Difference;
 use swarm_types::data::{DataObject, DataReference};
 use swarm_types::service::ServiceSpec;
 
-use crate::client::Client;
 use crate::command::network;
 use crate::command::service::history;
-use crate::error::Outcome;
-use crate::output::{self, difference};
 
 pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outcome {
     if changes.is_empty() {

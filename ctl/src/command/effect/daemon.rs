@@ -18,13 +18,13 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde_json::{Map, Value, json};
+use swarm_ctl_base::docker_api::{Body, empty};
 use swarm_gateway_model::request::{Refused, network, standalone};
 use swarm_proto::v1;
 use tokio::io::AsyncReadExt;
 use tokio::net::{UnixListener, UnixStream};
 
 use super::leaf;
-use crate::docker_api::{Body, empty};
 
 /// Services whose descriptions are the last ones that were created with these names.
 const KEPT: [&str; 2] = ["full", "job"];

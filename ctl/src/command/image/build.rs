@@ -16,16 +16,17 @@ use swarm_types::container::{HOST_GATEWAY, HostName};
 
 use self::context::Context;
 pub(crate) use self::context::ignore_text;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::docker_name;
+use swarm_ctl_base::endpoint::Target;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::registry::DockerConfig;
+
 use self::progress::{Mode, Progress};
 use super::node::{Nodes, builder};
-use crate::client::Client;
-use crate::docker_name;
-use crate::endpoint::Target;
-use crate::error::{Failure, Outcome};
 use crate::flags::host;
 use crate::flags::trust::TrustFlag;
-use crate::output;
-use crate::registry::DockerConfig;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,16 +1,16 @@
 //! `swarmctl image history`: lists the build steps of an image.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::GetImageResponse;
 use swarm_types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::node::{Nodes, with_image};
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 /// Maximum length of a step's text in the table.
 const STEP: usize = 45;
@@ -39,7 +39,7 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let (_, image) = with_image(client, &args.nodes, &args.image).await?;
-    let listing = listing(&image, args.no_trunc, crate::system::now());
+    let listing = listing(&image, args.no_trunc, swarm_ctl_base::system::now());
     output::text(&listing.render(&args.format)?);
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! `swarmctl image inspect`: shows the details of images.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_gateway_model::image::{self, Known};
 use swarm_types::time::Timestamp;
 
 use super::node::{Nodes, with_image};
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -6,6 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{LoadImageHeader, LoadImageRequest};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -13,9 +16,6 @@ use tokio_util::io::ReaderStream;
 
 use super::node::Nodes;
 use super::{archive, report};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: docker save demo:1 | swarmctl image load")]

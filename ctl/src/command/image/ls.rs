@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{ImageFilter, LIST};
 use swarm_proto::v1::{
@@ -14,10 +18,6 @@ use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
 
 use super::node::Nodes;
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "On a worker, or outside a swarm, this lists the local images.")]
@@ -74,7 +74,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         Err(status) if only_own && status.code() == Code::FailedPrecondition => own(client, status).await?,
         Err(status) => return Err(status.into()),
     };
-    let (images, now) = (answer.nodes.iter().flat_map(|node| &node.images), crate::system::now());
+    let (images, now) = (answer.nodes.iter().flat_map(|node| &node.images), swarm_ctl_base::system::now());
     let filter = ImageFilter::new(filters, images, now)?;
     let mut listing = listing(&answer.nodes, &filter, args.no_trunc, now);
     if args.digests {

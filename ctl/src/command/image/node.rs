@@ -7,8 +7,8 @@ use swarm_types::id::is_prefix;
 use swarm_types::node::{Node, NodeState, Role};
 use tonic::Status;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Selects the nodes for a command.
 #[derive(Debug, clap::Args)]

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{PRUNE, prune};
 use swarm_proto::v1::PruneImagesRequest;
 
 use super::node::{Nodes, chosen};
-use crate::client::Client;
-use crate::command::network::confirm::confirmed;
 use crate::command::service;
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -40,7 +40,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let wanted = prune(&Filters::from_flags(&args.filter, PRUNE)?, crate::system::now())?;
+    let wanted = prune(&Filters::from_flags(&args.filter, PRUNE)?, swarm_ctl_base::system::now())?;
     let all = args.all || wanted.all;
     let what = if all { "all images without at least one service using them" } else { "all dangling images" };
     if !args.force && !confirmed(&format!("WARNING! This will remove {what} from the nodes."))? {

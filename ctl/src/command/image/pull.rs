@@ -1,12 +1,12 @@
 //! `swarmctl image pull`: pulls an image on the nodes.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::text_file;
 use swarm_proto::v1::{PullImageRequest, RegistryAuth};
 
 use super::node::Nodes;
 use super::report;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::text_file;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -24,7 +24,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let nodes = args.nodes.references(client).await?;
     let auth = match args.username {
-        None => crate::registry::login_for(&args.image),
+        None => swarm_ctl_base::registry::login_for(&args.image),
         Some(username) => Some(RegistryAuth { username, password: text_file::password_of_input()? }),
     };
     let request = PullImageRequest { image: args.image, nodes, auth, only_look: false };

@@ -1,12 +1,12 @@
 //! `swarmctl image push`: pushes an image from a node to its registry.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::registry;
 use swarm_proto::v1::PushImageRequest;
 
 use super::node::{Nodes, with_image};
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
-use crate::registry;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -6,8 +6,8 @@ use swarm_proto::NODE_DOWN;
 use swarm_proto::v1::{ImageFailure, ImageProgress};
 use tonic::Streaming;
 
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// Last message of each node.
 #[derive(Debug, Default)]

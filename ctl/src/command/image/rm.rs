@@ -1,11 +1,11 @@
 //! `swarmctl image rm`: removes images from the nodes.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_proto::v1::RemoveImageRequest;
 
 use super::node::Nodes;
 use super::report;
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

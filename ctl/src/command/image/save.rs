@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::SaveImagesRequest;
 
 use super::node::{Nodes, with_image};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl image save demo:1 | gzip > demo.tar.gz\n\

@@ -1,12 +1,12 @@
 //! `swarmctl image tag`: adds a name to an image.
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{GetImageRequest, TagImageRequest};
 
 use super::node::{Nodes, Ready, chosen, is_missing, skipped};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -4,10 +4,10 @@ use serde_json::json;
 use swarm_proto::v1::{CheckNetworksRequest, NodeNetworkCheck};
 use swarm_types::container::ContainerNetwork;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 #[command(

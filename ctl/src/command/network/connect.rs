@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use swarm_proto::v1::{ConnectContainerRequest, ConnectContainerResponse};
 
-use crate::client::{Client, on_this_machine};
-use crate::docker_api::{DockerApi, Route};
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// Directory in which `ip netns` stores its namespaces.
 const NAMED: &str = "/run/netns";

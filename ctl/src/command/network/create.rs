@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{CreateNetworkRequest, PutNetworkConfigRequest};
 use swarm_types::network::{NetworkConfig, NetworkDriver, NetworkSpec};
 
-use crate::client::{Client, on_this_machine};
-use crate::error::{Failure, Outcome};
 use crate::flags::ipam::IpamFlags;
 use crate::flags::label;
-use crate::output;
 
 /// Docker's name of the MTU option.
 pub(crate) const MTU: &str = "com.docker.network.driver.mtu";

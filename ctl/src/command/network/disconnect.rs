@@ -3,10 +3,10 @@
 use serde_json::json;
 use swarm_proto::v1::DisconnectContainerRequest;
 
-use crate::client::{Client, on_this_machine};
-use crate::docker_api::{DockerApi, Route};
-use crate::endpoint::Globals;
-use crate::error::Outcome;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -15,13 +15,13 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::{ConnectContainerRequest, DisconnectContainerRequest};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 use super::connect;
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 

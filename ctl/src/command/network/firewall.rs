@@ -8,8 +8,8 @@ use swarm_types::network::Network;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::node::Node;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Time limit of the call.
 const LIMIT: Duration = Duration::from_secs(60);

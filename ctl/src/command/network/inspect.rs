@@ -8,10 +8,10 @@ use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

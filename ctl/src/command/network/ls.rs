@@ -7,10 +7,10 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Network;
 use swarm_types::valid::PREDEFINED;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

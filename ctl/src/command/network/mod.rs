@@ -1,7 +1,6 @@
 //! `swarmctl network …`: manages networks.
 
 mod check;
-pub(crate) mod confirm;
 mod connect;
 mod create;
 mod disconnect;
@@ -24,9 +23,9 @@ use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::network::{Network, NetworkDriver};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {

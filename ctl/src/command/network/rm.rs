@@ -3,10 +3,10 @@
 use swarm_proto::v1::{RemoveNetworkConfigRequest, RemoveNetworkRequest};
 use swarm_types::container::ContainerNetwork;
 
-use super::confirm::confirmed;
-use crate::client::{Client, on_this_machine};
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -4,6 +4,9 @@ mod name;
 mod path;
 mod rules;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
 use swarm_types::id::NodeId;
@@ -14,10 +17,7 @@ use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 use crate::flags::publish;
-use crate::output;
 use name::Names;
 use path::{PortPath, World};
 

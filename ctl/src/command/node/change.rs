@@ -4,16 +4,16 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarm_ctl_base::client::{Client, UPDATE_TRIES};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
 use swarm_stack::plan::Difference;
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 
 use super::volumes;
-use crate::client::{Client, UPDATE_TRIES};
 use crate::command::dry_run::{self, Command};
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::label;
-use crate::output;
 
 /// Time limit for a manager to leave the Raft group, which takes less than a second if the others keep a majority.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -169,7 +169,7 @@ pub(in crate::command) async fn change(
             return Ok(None);
         }
         if (role, node.spec.role) == (Role::Worker, Role::Manager) {
-            Box::pin(crate::level::check_promotion(client, &node)).await?;
+            Box::pin(swarm_ctl_base::level::check_promotion(client, &node)).await?;
         }
         let request = UpdateNodeRequest {
             node_id: node.id.to_string(),

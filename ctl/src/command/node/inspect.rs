@@ -1,9 +1,9 @@
 //! `swarmctl node inspect`: shows the details of nodes.
 
-use crate::client::Client;
-use crate::command::inspect::{self, InspectFlags};
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{self, InspectFlags};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -27,7 +27,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let (node, manager) = super::entry(entry)?;
         match pretty {
             true => {
-                found.sheet(output::pretty::node(&node, manager.as_ref(), &problems, crate::system::now()));
+                found.sheet(output::pretty::node(
+                    &node,
+                    manager.as_ref(),
+                    &problems,
+                    swarm_ctl_base::system::now(),
+                ));
             }
             false => found.object(output::inspect::node(&node, manager.as_ref(), &problems)),
         }

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::node::{LIST, NodeFilter};
 use swarm_proto::v1::{GetClusterRequest, ListNodesRequest, ManagerStatus, NextRoot};
 use swarm_types::node::{Node, NodeState};
 
-use crate::client::Client;
 use crate::command::backup;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -44,8 +44,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = client.own_node().await;
     let mut warnings = shared_names(&nodes);
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    if let Some(advice) = answer.level.as_ref().and_then(crate::level::held_back) {
-        warnings.push(Box::pin(crate::level::with_demotions(client, advice)).await);
+    if let Some(advice) = answer.level.as_ref().and_then(swarm_ctl_base::level::held_back) {
+        warnings.push(Box::pin(swarm_ctl_base::level::with_demotions(client, advice)).await);
     }
     let cluster = answer.cluster.unwrap_or_default();
     if backup::is_key_unseen(&cluster, &nodes) {

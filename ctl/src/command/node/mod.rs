@@ -12,9 +12,9 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
 use swarm_types::node::{Node, Role};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {

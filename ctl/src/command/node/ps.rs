@@ -1,8 +1,9 @@
 //! `swarmctl node ps`: lists the tasks of nodes.
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Outcome, Several};
+
 use crate::command::task::listing::{self, TaskFlags};
-use crate::error::{Outcome, Several};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -1,13 +1,13 @@
 //! `swarmctl node rm`: removes nodes from the cluster.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::RemoveNodeRequest;
 use swarm_types::node::{NodeState, Role};
 
 use super::volumes;
-use crate::client::Client;
 use crate::command::dry_run::{self, Command};
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

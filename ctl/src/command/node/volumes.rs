@@ -2,14 +2,14 @@
 
 use std::io::IsTerminal;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::{accepted, confirmed};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
 use tonic::Code;
 
-use crate::client::Client;
-use crate::command::network::confirm::{accepted, confirmed};
 use crate::command::volume;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Change of a node that makes its tasks leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum Change {
 /// user accepts them on a terminal.
 pub(super) async fn moves(client: &Client, node: &str, is_requested: bool) -> Outcome<Vec<SuggestedMove>> {
     if is_requested {
-        Box::pin(crate::level::check_leader(client, "--move-volumes")).await?;
+        Box::pin(swarm_ctl_base::level::check_leader(client, "--move-volumes")).await?;
     } else if !is_interactive() {
         return Ok(Vec::new());
     }

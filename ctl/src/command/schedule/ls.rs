@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_types::job::cronjob_label;
 use swarm_types::job::run::Run;
 use swarm_types::service::Service;
 use swarm_types::time::zone::TimeZone;
 use swarm_types::time::{self, Timestamp};
 
-use crate::client::Client;
 use crate::command::service;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -43,7 +43,7 @@ const RUNS: &[Column] = &[
 ];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let (listing, notes) = match &args.service {
         Some(reference) => (runs(&service::get(client, reference).await?, now)?, Vec::new()),
         None => jobs(service::list(client).await?, now),

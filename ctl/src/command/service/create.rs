@@ -1,19 +1,19 @@
 //! `swarmctl service create`: creates a service.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::level;
+use swarm_ctl_base::output;
+use swarm_ctl_base::text_file;
 use swarm_gateway_model::name;
 use swarm_proto::v1::{CreateServiceRequest, cluster_change::Change};
 
 use super::image::{self, Looked};
 use super::registry_login;
-use crate::client::Client;
 use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
-use crate::error::{Failure, Outcome};
 use crate::flags::create::CreateFlags;
-use crate::level;
-use crate::output;
 use crate::progress::{self, Wait};
-use crate::text_file;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -52,7 +52,9 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let name = match &args.flags.name {
         Some(name) => name.clone(),
-        None => name::name(crate::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?),
+        None => {
+            name::name(swarm_ctl_base::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?)
+        }
     };
     let mut files = Vec::new();
     for path in &args.flags.env_file {

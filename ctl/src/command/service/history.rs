@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::GetServiceHistoryRequest;
 use swarm_stack::plan::Difference;
 use swarm_types::container::user_namespace::Userns;
@@ -10,11 +14,7 @@ use swarm_types::network::Network;
 use swarm_types::service::version::ServiceVersion;
 use swarm_types::service::{Service, ServiceSpec};
 
-use crate::client::Client;
 use crate::command::network;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, difference};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The last version is the current one.\n\

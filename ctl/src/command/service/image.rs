@@ -13,8 +13,8 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Platform;
 use tonic::{Code, Status};
 
-use crate::client::Client;
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::output::{self, human};
 
 /// Time after which the user learns what the command waits for.
 const SLOW: Duration = Duration::from_secs(3);
@@ -85,7 +85,7 @@ async fn images_of_nodes(client: &Client) -> Vec<NodeImages> {
 
 async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, Status> {
     let nodes = crate::command::image::node::default_builder(client).await.into_iter().collect();
-    let auth = crate::registry::login_for(image);
+    let auth = swarm_ctl_base::registry::login_for(image);
     let request = PullImageRequest { image: image.to_owned(), nodes, auth, only_look: true };
     let mut stream = client.control().pull_image(request).await?.into_inner();
     while let Some(progress) = stream.message().await? {

@@ -1,13 +1,13 @@
 //! `swarmctl service inspect`: shows the details of services.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 use swarm_types::service::rollout::Rollout;
 
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
 use crate::command::network;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -32,7 +32,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             false => network::list(client).await?,
         };
         if pretty {
-            let sheet = output::pretty::service(&service, &networks, crate::system::now());
+            let sheet = output::pretty::service(&service, &networks, swarm_ctl_base::system::now());
             found.sheet(sheet + &rollout.as_ref().map(output::pretty::rollout).unwrap_or_default());
             continue;
         }

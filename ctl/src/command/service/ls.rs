@@ -9,10 +9,10 @@ use swarm_types::image::name::without_digest;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::service::Service;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -17,15 +17,15 @@ mod scale;
 mod update;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::{Client, UPDATE_TRIES};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, UpdateServiceRequest, cluster_change};
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Service, ServiceSpec};
 
-use crate::client::{Client, UPDATE_TRIES};
 use crate::command::dry_run;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
@@ -142,7 +142,7 @@ pub(super) async fn change(client: &Client, reference: &str, change: Change<'_>)
         if let Change::Edit(edit) = &change {
             edit(&mut spec).map_err(Failure::Refused)?;
             let (old, new) = (swarm_proto::v1::ServiceSpec::from(&before.spec), (&spec).into());
-            crate::level::check(client, crate::level::added(Some(&old), &new)).await?;
+            swarm_ctl_base::level::check(client, swarm_ctl_base::level::added(Some(&old), &new)).await?;
         }
         let request = UpdateServiceRequest {
             service_id: before.id.to_string(),

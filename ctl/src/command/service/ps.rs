@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Outcome, Several};
 use swarm_proto::v1::Task;
 
-use crate::client::Client;
 use crate::command::task::listing::{self, TaskFlags};
 use crate::command::why;
-use crate::error::{Outcome, Several};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{
     GetBalanceRequest, GetBalanceResponse, RebalanceServicesRequest, TaskMove, UnevenService,
 };
 use tonic::{Code, Status};
 
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::WaitFlags;
 
 /// Time between two readings of the progress.

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::registry::{DockerConfig, host_of_image};
 use swarm_proto::v1::PutRegistryLoginRequest;
 use swarm_types::image::name::HUB;
 
 use super::image;
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::registry::{DockerConfig, host_of_image};
 
 /// Stores your logins in the cluster, for the repositories of these images. Fails if a login would replace another one, and the
 /// registry gives no answer: the stored one may have expired.

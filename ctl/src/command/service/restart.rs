@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_types::service::ServiceSpec;
 
 use super::Change;
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::Outcome;
-use crate::output;
 use crate::progress::{Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

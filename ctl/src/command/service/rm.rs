@@ -1,11 +1,11 @@
 //! `swarmctl service rm`: removes services.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{RemoveServiceRequest, cluster_change::Change};
 
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::RunServiceRequest;
 use swarm_types::job::run::{Run, RunResult};
 use swarm_types::service::Service;
@@ -9,10 +12,7 @@ use swarm_types::time::Timestamp;
 
 use super::Change;
 use super::restart::force;
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
 
 /// Time between two readings of the job.

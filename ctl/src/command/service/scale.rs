@@ -1,12 +1,12 @@
 //! `swarmctl service scale`: changes the number of tasks of services.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_types::service::{Mode, ServiceSpec};
 
 use super::Change;
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

@@ -1,17 +1,17 @@
 //! `swarmctl service update` and `rollback`: change a service, or undo its last change.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::Change;
 use super::image::{self, Looked};
 use super::registry_login;
-use crate::client::Client;
 use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
-use crate::error::{Failure, Outcome};
 use crate::flags::update::UpdateFlags;
-use crate::output;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

@@ -9,9 +9,9 @@ use swarm_proto::v1::{
 use swarm_stack::StackService;
 use swarm_stack::plan::{Difference, Step};
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::{self, difference};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::{self, difference};
 
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
 pub(in crate::command) async fn apply(

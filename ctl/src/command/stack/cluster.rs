@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::{
     DataKind as WireKind, GetServiceHistoryRequest, GetServiceRequest, ListDataRequest, ListNetworksRequest,
     ListServicesRequest, ListVolumesRequest,
@@ -20,9 +22,7 @@ use swarm_types::volume::Volume;
 use tonic::Code;
 
 use super::record;
-use crate::client::Client;
 use crate::command::settings;
-use crate::error::{Failure, Outcome};
 use crate::progress::settled;
 
 pub(in crate::command) async fn read(client: &Client) -> Outcome<Cluster> {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::ValueEnum;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_stack::model::Project;
 
 use super::files::FileFlags;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl stack config -c compose.yaml -c production.yaml")]
@@ -76,9 +76,9 @@ impl Args {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use swarm_ctl_base::error::Failure;
 
     use super::*;
-    use crate::error::Failure;
 
     #[derive(Debug, Parser)]
     struct Line {
@@ -151,7 +151,7 @@ mod tests {
     fn a_missing_file_is_an_error_with_its_name() {
         let line = Line::try_parse_from(["config", "-c", "/nowhere/compose.yaml"]).unwrap();
         let choice = line.args.files.choice(None, line.args.files.compose_file.clone());
-        let loaded = swarm_stack::load(&choice, &super::super::source::Machine::default());
+        let loaded = swarm_stack::load(&choice, &swarm_ctl_base::stack_source::Machine::default());
         assert!(
             loaded.errors[0].to_string().starts_with("/nowhere/compose.yaml: cannot read it: No such file")
         );

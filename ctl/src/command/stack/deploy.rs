@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::{Client, UPDATE_TRIES};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::system::SystemClock;
 use swarm_proto::v1::ApplyRequest;
 use swarm_stack::StackSpec;
 use swarm_stack::plan::{Plan, Step};
@@ -14,14 +18,10 @@ use super::files::{Checked, FileFlags};
 use super::images::Resolve;
 use super::prepare::{Finisher, Prepared, prepare};
 use super::{change, prune};
-use crate::client::{Client, UPDATE_TRIES};
 use crate::command::service::registry_login;
 use crate::command::volume::{anonymous, schedule};
 use crate::command::{domain, dry_run, network};
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::{self, Followed, Wait, WaitFlags};
-use crate::system::SystemClock;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,5 +1,8 @@
 //! `swarmctl stack diff`: shows the changes that a deploy would make.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_stack::StackSpec;
 use swarm_stack::plan::Step;
 
@@ -8,9 +11,6 @@ use super::deploy::in_detail;
 use super::files::{Checked, FileFlags};
 use super::images::Resolve;
 use super::prepare::{Prepared, prepare};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -6,15 +6,15 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_stack::export::{self, Export};
 use swarm_stack::plan::Cluster;
 use swarm_types::service::Service;
 
 use super::cluster::{self, nothing_found};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,15 +1,15 @@
 //! Flags for the files of a stack, and functions that read them.
 
 use serde_json::json;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, message};
+use swarm_ctl_base::stack_source::{Machine, OptionalFiles};
 use swarm_stack::model::Project;
 use swarm_stack::{
     Choice, Corrections, Isolated, Kept, LARGEST_FILE, Loaded, Message, Source, StackSpec, Upload,
 };
 
-use super::source::{Machine, OptionalFiles};
 use super::upload;
-use crate::error::{Failure, Outcome};
-use crate::output::{self, message};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileFlags {

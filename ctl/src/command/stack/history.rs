@@ -1,16 +1,16 @@
 //! `swarmctl stack history`: lists the deploys of a stack.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::level::UPGRADE_MANAGERS;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_types::stack::{Deploy, DeployState, DeployedService, Removal, Stack};
 use swarm_types::time::Timestamp;
 
 use super::cluster::{self, nothing_found};
 use super::record;
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::level::UPGRADE_MANAGERS;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 #[command(

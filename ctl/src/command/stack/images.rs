@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::output;
+use swarm_ctl_base::system::SystemClock;
 use swarm_stack::StackSpec;
 use swarm_stack::model::PullPolicy;
 use swarm_stack::plan::Cluster;
@@ -11,10 +14,7 @@ use swarm_types::image::name::digest_of_tag;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Clock;
 
-use crate::client::Client;
 use crate::command::service::image::{self, Looked};
-use crate::output;
-use crate::system::SystemClock;
 
 /// Selects the images whose digest is requested from the registry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]

@@ -1,5 +1,7 @@
 //! Keeps the values with which a stack runs, where 0.5.0 has read its files differently.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
 use swarm_stack::plan::settings;
 use swarm_stack::{Kept, Readings, Settings, StackSpec};
 use swarm_types::data::DataKind;
@@ -7,8 +9,6 @@ use swarm_types::data::DataKind;
 use super::cluster;
 use super::files::{Checked, warn_of_kept};
 use super::prepare::changed_secrets;
-use crate::client::Client;
-use crate::error::Outcome;
 
 /// Returns the specs to deploy, and warns of each line that keeps its value.
 pub(super) async fn apply(checked: Checked, client: &Client) -> Outcome<StackSpec> {

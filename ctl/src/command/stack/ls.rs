@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_proto::v1::ListServicesRequest;
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_types::stack::Stack;
 
 use super::record;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -1,14 +1,14 @@
 //! `swarmctl stack services`, `ps` and `logs`: the same as the commands of `swarmctl service`, for all services of a
 //! stack.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
 use swarm_proto::v1::ListServicesRequest;
 use swarm_stack::NAMESPACE_LABEL;
 
 use super::cluster::nothing_found;
-use crate::client::Client;
 use crate::command::service::{logs, ls};
 use crate::command::task::listing::{self, TaskFlags};
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServicesArgs {

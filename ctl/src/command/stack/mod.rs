@@ -20,14 +20,13 @@ mod released;
 mod removal;
 mod rm;
 mod rollback;
-pub(in crate::command) mod source;
 mod upload;
 
 use clap::Subcommand;
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StackCommand {

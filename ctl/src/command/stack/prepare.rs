@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::level;
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
     ApplyRequest, DataKind as WireKind, StackIntent, UpdateDataRequest, cluster_change::Change,
@@ -17,9 +20,6 @@ use swarm_types::service::Service;
 use super::images::{self, Resolve};
 use super::released::{self, Unrecorded};
 use super::{change, cluster};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::level;
 
 /// A plan, with warnings about its images.
 pub(super) struct Prepared {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_stack::plan::Step;
 use swarm_types::stack::{Removal, RemovalKind};
 
 use super::prepare::{Finisher, Prepared};
 use super::{change, record, removal};
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::WaitFlags;
 
 /// Time for which a deploy without such removals waits for its record, so that the next command finds the result there.

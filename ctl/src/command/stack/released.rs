@@ -7,6 +7,9 @@
 use std::collections::BTreeSet;
 
 use prost::Message as _;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{
     ApplyRequest, ClusterChange, CreateDataRequest, CreateNetworkRequest, CreateServiceRequest,
     DataKind as WireKind, RemoveDataRequest, UpdateDataRequest, cluster_change::Change,
@@ -18,9 +21,6 @@ use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::meta::{Annotations, Labels};
 
 use super::change;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
 use crate::progress::WaitFlags;
 
 /// Share of the client in a deploy whose managers keep no record.

@@ -4,6 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::retry::{Follower, Next};
 use swarm_proto::v1::watch_event::Kind;
 use swarm_proto::v1::watch_message::Message;
 use swarm_proto::v1::{
@@ -16,11 +20,7 @@ use swarm_types::node::{Node, NodeState};
 use swarm_types::task::Task;
 
 use super::change;
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
 use crate::progress::WaitFlags;
-use crate::retry::{Follower, Next};
 
 /// Waits until no task of the stack's removed services is left, then removes these networks.
 pub(super) async fn networks(

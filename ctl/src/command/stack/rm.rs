@@ -1,15 +1,15 @@
 //! `swarmctl stack rm`: removes stacks.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::ApplyRequest;
 use swarm_proto::v1::stack_intent::Action;
 use swarm_stack::plan::{self, Step};
 
 use super::prune::network;
 use super::{change, cluster, removal};
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Outcome, Several};
-use crate::output;
 use crate::progress::WaitFlags;
 
 #[derive(Debug, clap::Args)]

@@ -1,5 +1,9 @@
 //! `swarmctl stack rollback`: undoes the last deploy of a stack.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::level::list_older_managers;
+use swarm_ctl_base::output;
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
     AppliedChange, ApplyRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
@@ -10,11 +14,7 @@ use swarm_types::service::Service;
 use super::cluster::{self, nothing_found};
 use super::released::{self, Restoration};
 use super::{change, data, removal};
-use crate::client::Client;
 use crate::command::dry_run;
-use crate::error::{Failure, Outcome};
-use crate::level::list_older_managers;
-use crate::output;
 use crate::progress::{self, Followed, Wait, WaitFlags};
 
 /// Level of the first managers that know `rollback_to`.
@@ -208,7 +208,7 @@ fn restarted(services: &[&Service], way: &[Return<'_>]) -> Vec<Followed> {
         })
     };
     let others = services.iter().copied().filter(|service| !is_changed(service));
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let follow = |service: &Service| Followed {
         id: service.id.to_string(),
         name: service.spec.annotations.name.clone(),

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::json;
 use swarm_stack::{Loaded, NamedPath, PathUse, Upload, Variable};
 
-use crate::error::{Failure, Outcome};
-use crate::output::message;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::message;
 
 /// The standard input, as JSON.
 #[derive(Deserialize, Default)]

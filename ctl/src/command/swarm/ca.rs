@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{Context, Contexts, Globals};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::text_file;
 use swarm_identity::credentials::Credentials;
 use swarm_proto::v1::{
     Cluster, GetClusterRequest, IssueAdminCertificateRequest, ListNodesRequest, UpdateClusterRequest,
 };
 use swarm_sys::error::chain;
 
-use crate::client::Client;
 use crate::command::admin_cert;
 use crate::command::settings;
-use crate::endpoint::{Context, Contexts, Globals};
-use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::text_file;
 
 /// Interval in which the nodes' progress is read.
 const PAUSE: Duration = Duration::from_millis(300);

@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 
 use ipnet::IpNet;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::InitRequest;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::Availability;
@@ -11,11 +15,7 @@ use super::over_ssh::{self, SshFlags};
 use super::restore;
 use super::settings::Settings;
 use super::unlock_key;
-use crate::client::{Client, on_this_machine};
 use crate::command::backup::source::KeyFlag;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

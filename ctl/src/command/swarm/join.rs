@@ -3,14 +3,14 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{InfoRequest, JoinRequest};
 use swarm_types::node::Availability;
 
 use super::over_ssh::{self, SshFlags};
-use crate::client::{Client, on_this_machine};
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Time between two checks of a pending join.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

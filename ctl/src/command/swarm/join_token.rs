@@ -1,12 +1,12 @@
 //! `swarmctl join-token worker|manager`: shows or replaces a join token.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{GetJoinTokensRequest, UpdateClusterRequest};
 
-use crate::client::Client;
 use crate::command::settings;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -2,10 +2,10 @@
 
 use swarm_proto::v1::LeaveRequest;
 
-use crate::client::{Client, on_this_machine};
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

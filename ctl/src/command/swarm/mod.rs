@@ -14,8 +14,8 @@ pub(crate) mod update;
 
 use clap::Subcommand;
 
-use crate::endpoint::Globals;
-use crate::error::Outcome;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 /// `swarmctl swarm …`: the same commands as without `swarm`.
 #[derive(Debug, Subcommand)]

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{Context, Contexts, Globals, local_cluster};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::ssh::Destination;
 use swarm_identity::credentials::Credentials;
 use swarm_proto::v1;
 use swarm_types::cluster::ClusterSpec;
@@ -11,15 +16,10 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::unlock_key;
-use crate::client::Client;
 use crate::command::admin_cert;
-use crate::endpoint::{Context, Contexts, Globals, local_cluster};
-use crate::error::{Failure, Outcome};
 use crate::host::install::Programs;
 use crate::host::package::Release;
 use crate::host::{Host, look};
-use crate::output;
-use crate::ssh::Destination;
 
 /// Time limit for a daemon that was just installed.
 const START_LIMIT: Duration = Duration::from_secs(60);

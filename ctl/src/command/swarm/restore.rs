@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::CHUNK_BYTES;
 use swarm_proto::v1::restore_request::Message;
 use swarm_proto::v1::{InitRequest, InitResponse, RestoreRequest, RestoreResponse, RestoreStart};
 use swarm_types::time::Timestamp;
 
 use super::unlock_key;
-use crate::client::{Client, on_this_machine};
 use crate::command::backup::source::{self, KeyFlag};
-use crate::endpoint::Globals;
-use crate::error::Outcome;
-use crate::output;
 
 pub(super) async fn run(path: &Path, key: &KeyFlag, init: InitRequest, globals: &Globals) -> Outcome {
     let file = source::read(path, key, globals).await?;

@@ -2,10 +2,10 @@
 
 use swarm_proto::v1::{InfoRequest, UnlockRequest};
 
-use crate::client::{Client, on_this_machine};
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::prompt;
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::prompt;
 
 pub(crate) async fn run(globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;

@@ -1,12 +1,12 @@
 //! `swarmctl unlock-key`: shows or replaces the key that managers need after a restart.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{GetUnlockKeyRequest, UpdateClusterRequest};
 
-use crate::client::Client;
 use crate::command::settings;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,15 +1,15 @@
 //! `swarmctl update`: changes the cluster's settings.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::cluster::adoption::AdoptedPort;
 
 use super::settings::Settings;
 use super::unlock_key;
-use crate::client::Client;
 use crate::command::settings;
-use crate::endpoint::Globals;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl update --task-history-limit 2")]

@@ -1,14 +1,14 @@
 //! `swarmctl task inspect`: shows the details of tasks.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetTaskRequest, GetTaskResponse};
 use swarm_types::task::Task;
 
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
 use crate::command::network;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
+use swarm_ctl_base::client::{Client, task_name};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::task::{LIST, TaskFilter};
 use swarm_proto::v1::ListTasksResponse;
@@ -14,11 +18,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::user_namespace;
-use crate::client::{Client, task_name};
 use crate::command::service;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct TaskFlags {
@@ -70,7 +70,7 @@ pub(crate) async fn print_with_sources(
     tasks.retain(|task| filter.fits(task, node_name(task, &answer.node_names), &services));
     let is_table = flags.format.format.is_none() && !flags.format.quiet;
     let noted = if is_table { tasks.clone() } else { Vec::new() };
-    let listing = listing(tasks, owners, &answer.node_names, &flags, crate::system::now());
+    let listing = listing(tasks, owners, &answer.node_names, &flags, swarm_ctl_base::system::now());
     output::text(&listing.render(&flags.format)?);
     user_namespace::print_exceptions(&noted);
     Ok(())

@@ -1,8 +1,9 @@
 //! `swarmctl task ls`: lists all tasks.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+
 use super::listing::{self, TaskFlags};
-use crate::client::Client;
-use crate::error::Outcome;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

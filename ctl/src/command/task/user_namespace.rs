@@ -7,9 +7,9 @@ use swarm_types::container::user_namespace::Userns;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 /// Returns the setting of the cluster.
 pub(crate) async fn setting(client: &Client) -> Outcome<Userns> {

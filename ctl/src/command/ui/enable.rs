@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use clap::Parser;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{level, output};
 use swarm_identity::server_certificate::self_signed;
 use swarm_proto::v1::{self, cluster_change::Change};
 use swarm_types::data::DataSpec;
@@ -12,12 +15,9 @@ use swarm_types::network::port_source::PortSources;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::web::{self, ARGUMENTS, IMAGE, PORT, PROGRAM, SECRET, SERVICE, URL_FLAG};
 
-use crate::client::Client;
 use crate::command::{domain, service};
-use crate::error::{Failure, Outcome};
 use crate::flags::create::CreateFlags;
 use crate::progress::{self, Wait, WaitFlags};
-use crate::{level, output};
 
 #[derive(Debug, clap::Args)]
 #[command(

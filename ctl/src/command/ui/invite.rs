@@ -7,9 +7,9 @@ use swarm_proto::v1::InviteRequest;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 #[command(

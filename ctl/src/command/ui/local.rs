@@ -12,6 +12,10 @@ use futures::future::BoxFuture;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{Globals, Target};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, own_certificate};
 use swarm_proto::v1::GetClusterRequest;
 use swarm_web::{Cluster, KEY_LIFETIME, Server, User};
 use tokio::net::TcpListener;
@@ -19,11 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
-use crate::client::Client;
 use crate::command::service::history;
-use crate::endpoint::{Globals, Target};
-use crate::error::{Failure, Outcome};
-use crate::{output, own_certificate};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "local")]

@@ -4,10 +4,10 @@ use serde_json::json;
 use swarm_proto::v1::{ListLoginsRequest, RevokeLoginsRequest};
 use swarm_types::web::Login;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
-use crate::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -39,7 +39,7 @@ pub(super) async fn list(args: ListArgs, client: &Client) -> Outcome {
     let logins = listed.into_iter().map(|(id, login)| Login::try_from(login).map(|login| (id, login)));
     let mut logins = logins.collect::<Result<Vec<_>, _>>().map_err(|e| Failure::Refused(e.to_string()))?;
     logins.sort_by_key(|(_, login)| (login.user.clone(), login.created));
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let row = |(id, login): (String, Login)| {
         let Login { user, rights, kind, address, created, expires, digest: _ } = login;
         let values = [

@@ -13,9 +13,9 @@ use swarm_web::Server;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::error::{Failure, Outcome};
-use crate::output;
 use managers::Managers;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 
 /// Time between two checks of the manager.
 const PERIOD: Duration = Duration::from_secs(1);

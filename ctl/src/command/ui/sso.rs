@@ -7,9 +7,9 @@ use serde_json::json;
 use swarm_proto::v1;
 use swarm_types::web::sso::{Provider, Rule};
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
-use crate::{output, text_file};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::{output, text_file};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SsoCommand {

@@ -1,16 +1,16 @@
 //! The upgrade of a single node.
 
 use serde_json::Value;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::ssh::Destination;
 use swarm_types::cluster::upgrade::{Member, PATIENCE};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::error::{Failure, Outcome};
 use crate::host::Host;
 use crate::host::install::{FORMER, Installed, Programs};
 use crate::host::look::{self, Kind};
 use crate::host::package::{Package, Release};
-use crate::output;
-use crate::ssh::Destination;
 
 /// A node that can be upgraded.
 pub(super) struct Target {

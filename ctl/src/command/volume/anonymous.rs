@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest};
 
-use crate::client::Client;
+use swarm_ctl_base::client::Client;
 
 /// Prints the warnings for a service after its rollout. Ignores errors, because that has succeeded.
 pub(crate) async fn print_for(client: &Client, service: &str) {

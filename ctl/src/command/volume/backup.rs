@@ -6,9 +6,9 @@ use swarm_proto::v1::{SaveVolumesNowRequest, VolumeBackup, VolumeBackupProgress}
 use swarm_types::time::Timestamp;
 use tonic::Streaming;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -1,15 +1,15 @@
 //! `swarmctl volume create`: defines a volume in the cluster.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_gateway_model::name;
 use swarm_proto::v1::CreateVolumeRequest;
 use swarm_types::meta::Annotations;
 use swarm_types::volume::VolumeSpec;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 use crate::flags::label;
 use crate::flags::volume_backup::BackupFlags;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: a directory on a file server, shared by all nodes\n\
@@ -39,7 +39,9 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let name = match args.name {
         Some(name) => name,
-        None => name::name(crate::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?),
+        None => {
+            name::name(swarm_ctl_base::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?)
+        }
     };
     let spec = VolumeSpec {
         annotations: Annotations { name: name.clone(), labels: args.label.into_iter().collect() },
@@ -60,7 +62,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             )));
         }
     }
-    crate::level::check(client, crate::level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec))).await?;
+    swarm_ctl_base::level::check(
+        client,
+        swarm_ctl_base::level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec)),
+    )
+    .await?;
     if spec.standby > 0 {
         output::warnings(&[swarm_stack::plan::standby_note(&name)]);
     }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::ExtendLeasesRequest;
 use swarm_types::volume::standby::{FAILOVER_MAX, MANAGER_EXTENSION};
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
 use crate::flags::duration;
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume extend-leases --for 10m\n\

@@ -3,6 +3,10 @@
 use std::cmp::Reverse;
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::{
     GetBackupTargetRequest, GetVolumeRequest, KeptVolume, ListVolumeBackupsRequest,
     ListVolumeBackupsResponse, ListVolumeSnapshotsRequest, VolumeBackup, VolumeSnapshotEntry,
@@ -13,10 +17,6 @@ use swarm_types::volume::replaced::replaced_at;
 use swarm_types::volume::snapshot::SnapshotKind;
 
 use super::Known;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume history db-data\n\
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
         ..ListVolumeBackupsResponse::default()
     });
     // The list names the zone, so UTC misleads no reader.
-    let zone = crate::system::time_zone().unwrap_or_default();
+    let zone = swarm_ctl_base::system::time_zone().unwrap_or_default();
     output::text(
         &listing(&name, &snapshots.entries, &snapshots.kept, &backups.backups, &zone).render(&args.format)?,
     );

@@ -1,12 +1,12 @@
 //! `swarmctl volume inspect`: shows the details of volumes.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 use swarm_proto::v1::GetVolumeRequest;
 
 use super::Known;
-use crate::client::Client;
-use crate::command::inspect::{Found, InspectFlags};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -43,8 +43,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                         && other.services.iter().any(|one| known.services.contains(one))
                 };
                 let related: Vec<_> = all.iter().filter(is_related).map(|other| &other.volume).collect();
-                let states =
-                    output::pretty::volume_states(&known.volume, &related, &nodes, crate::system::now());
+                let states = output::pretty::volume_states(
+                    &known.volume,
+                    &related,
+                    &nodes,
+                    swarm_ctl_base::system::now(),
+                );
                 found.sheet(format!("{sheet}{states}"));
             }
             false => found.object(swarm_gateway_model::volume(&known.volume, &nodes)),

@@ -1,6 +1,10 @@
 //! `swarmctl volume ls`: lists volumes.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{LIST, Listed, VolumeFilter};
 use swarm_types::id::NodeId;
@@ -10,10 +14,6 @@ use swarm_types::volume::LOCAL;
 
 use super::Known;
 use super::node::{self, NodeVolumes};
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -52,11 +52,17 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let volumes = super::list(client).await?;
     let mut warnings = Vec::new();
     let listing = match args.size {
-        true => on_nodes(&node::ask(client).await?, &volumes, &filter, crate::system::now(), &mut warnings),
+        true => on_nodes(
+            &node::ask(client).await?,
+            &volumes,
+            &filter,
+            swarm_ctl_base::system::now(),
+            &mut warnings,
+        ),
         false => {
             let has_standby = volumes.iter().any(|known| known.volume.standby.is_some());
             let nodes = if has_standby { Box::pin(super::nodes(client)).await? } else { Vec::new() };
-            listing(&volumes, &filter, &nodes, crate::system::now())
+            listing(&volumes, &filter, &nodes, swarm_ctl_base::system::now())
         }
     };
     output::text(&listing.render(&args.format)?);
@@ -139,11 +145,11 @@ fn on_nodes(
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use swarm_ctl_base::error::Failure;
     use swarm_proto::v1::OwnVolume;
     use swarm_types::volume::{Volume, VolumeCopy};
 
     use super::*;
-    use crate::error::Failure;
 
     fn volumes() -> Vec<Known> {
         let known = |name: &str, services: &[&str], nodes: &[&str]| {

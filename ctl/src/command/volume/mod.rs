@@ -26,10 +26,10 @@ use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::volume::{Volume, VolumeCopy};
 
-use crate::client::Client;
-use crate::endpoint::Globals;
-use crate::error::Outcome;
 pub(crate) use r#move::move_to;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::Outcome;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {

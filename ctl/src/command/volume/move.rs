@@ -4,15 +4,15 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::move_volume_progress::Step;
 use swarm_proto::v1::{GetVolumeRequest, MoveVolumeProgress, MoveVolumeRequest};
 use tonic::{Code, Status};
 
 use super::Known;
-use crate::client::Client;
 use crate::command::dry_run::{self, Command, StepFormat};
-use crate::error::{Failure, Outcome};
-use crate::output::{self, human};
 
 /// Time for another manager to continue the move.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -4,8 +4,8 @@ use futures::future::join_all;
 use swarm_proto::v1::{ListNodesRequest, ListOwnVolumesRequest, OwnVolume};
 use swarm_types::node::{Node, NodeState};
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// The volumes of one node, or the error of its request.
 pub(super) struct NodeVolumes {

@@ -1,15 +1,15 @@
 //! `swarmctl volume prune`: removes unused volumes.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{PRUNE, VolumePrune};
 use swarm_proto::v1::OwnVolume;
 use swarm_types::container::volume::{ANONYMOUS_LABEL, is_anonymous};
 
 use super::{Known, node, rm};
-use crate::client::Client;
-use crate::command::network::confirm::confirmed;
-use crate::error::{Failure, Outcome, Several};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

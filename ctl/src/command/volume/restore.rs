@@ -1,6 +1,9 @@
 //! `swarmctl volume restore`: restores volumes from snapshots or backups.
 
 use clap::builder::NonEmptyStringValueParser;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::{
     GetVolumeRequest, ListVolumeBackupsRequest, RestoreSource, RestoreVolumeRequest, VolumeBackup,
 };
@@ -8,10 +11,7 @@ use swarm_types::time::Timestamp;
 use tonic::Code;
 
 use super::backup::{Shown, follow};
-use crate::client::Client;
 use crate::command::dry_run::{self, Command, StepFormat};
-use crate::command::network::confirm::confirmed;
-use crate::error::{Failure, Outcome};
 use crate::flags::{since, time_of_day};
 
 #[derive(Debug, clap::Args)]
@@ -82,7 +82,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     let (volume, count) = (args.volumes.join(", "), volumes.len());
     if count > 1 {
-        Box::pin(crate::level::check_leader(client, "restoring several volumes")).await?;
+        Box::pin(swarm_ctl_base::level::check_leader(client, "restoring several volumes")).await?;
     }
     if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
         let others = if args.together { " and of the volumes that were saved with it" } else { "" };
@@ -122,12 +122,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 
 /// Parses the value of `--at`.
 fn time(text: &str) -> Result<Timestamp, String> {
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     if let Some(second) = time_of_day::parse(text) {
-        return time_of_day::last(second, &crate::system::time_zone()?, now);
+        return time_of_day::last(second, &swarm_ctl_base::system::time_zone()?, now);
     }
     // As in `volume history`, which names the zone.
-    if let Some(local) = time_of_day::dated(text, &crate::system::time_zone().unwrap_or_default()) {
+    if let Some(local) = time_of_day::dated(text, &swarm_ctl_base::system::time_zone().unwrap_or_default()) {
         return local;
     }
     let at = since::parse(text, now)?;

@@ -1,11 +1,11 @@
 //! `swarmctl volume rm`: removes volumes.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{RemoveOwnVolumeRequest, RemoveVolumeRequest};
 
 use super::node::{self, NodeVolumes};
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -1,11 +1,11 @@
 //! Warnings about settings for backups that have no effect, or none yet.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
 use swarm_proto::v1::{GetBackupTargetRequest, GetVolumeRequest, ListVolumesRequest};
 use swarm_types::volume::Volume;
 
 use super::Known;
-use crate::client::Client;
-use crate::error::Outcome;
 use crate::flags::volume_backup::BackupFlags;
 
 /// Prints what keeps the flags that were just stored for a volume from having their effect.

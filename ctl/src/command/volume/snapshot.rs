@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{RemoveVolumeSnapshotRequest, SnapshotVolumesRequest, SnapshotVolumesResponse};
 use swarm_types::time::Timestamp;
 use tonic::Code;
 
 use super::together;
-use crate::client::Client;
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::duration;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

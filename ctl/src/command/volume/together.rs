@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{GetVolumeRequest, VolumeEntry};
 
 use super::Known;
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
 
 /// Returns the volumes to save in addition to the named ones. Without `together` there are none, and a warning names them.
 pub(super) async fn others(client: &Client, named: &[String], together: bool) -> Outcome<Vec<String>> {

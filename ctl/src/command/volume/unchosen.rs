@@ -7,9 +7,9 @@ use swarm_types::container::{Mount, VolumeMount};
 use swarm_types::service::ServiceSpec;
 use tonic::Code;
 
-use crate::client::Client;
-use crate::error::Outcome;
-use crate::output;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 
 /// Prints a note for each service that older managers start without the newest data of its volumes, though no user has
 /// chosen that. Managers of this version let them wait.

@@ -2,13 +2,13 @@
 
 use std::io::IsTerminal;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::output;
 use swarm_proto::v1::{SetVolumeBackupRequest, UpdateVolumeRequest, UpdateVolumeResponse};
 
-use crate::client::Client;
-use crate::command::network::confirm::confirmed;
-use crate::error::{Failure, Outcome, Several};
 use crate::flags::volume_backup::BackupFlags;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     }
     let (snapshots, standby) = (args.snapshots.unwrap_or_default(), args.standby.unwrap_or_default());
     let wanted = swarm_proto::v1::VolumeSpec { snapshots, standby, ..Default::default() };
-    crate::level::check(client, crate::level::added(None, &wanted)).await?;
+    swarm_ctl_base::level::check(client, swarm_ctl_base::level::added(None, &wanted)).await?;
     let mut several = Several::new();
     for reference in &args.volumes {
         if several.note(Box::pin(update(args, reference, client)).await).is_some() {

@@ -1,8 +1,9 @@
 //! The flags of `exec`.
 
+use swarm_ctl_base::error::Outcome;
+
 use super::{Exec, variables};
 use crate::container::detach_keys::DetachKeys;
-use crate::error::Outcome;
 
 /// Flags of `exec`, for tasks and containers.
 #[derive(Debug, clap::Args)]

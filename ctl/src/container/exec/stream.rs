@@ -4,6 +4,9 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures::stream;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::v1::exec_request::Message as Input;
 use swarm_proto::v1::exec_response::Message as Output;
 use swarm_proto::v1::{ExecRequest, ExecStart, TerminalSize};
@@ -12,13 +15,10 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::Exec;
-use crate::client::Client;
 use crate::container::detach_keys::DetachKeys;
 use crate::container::signal::{Interrupts, listen};
 use crate::container::task::RunningTask;
 use crate::container::terminal::{self, Raw};
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Maximum number of messages that wait for the network. While a program reads slowly, this process reads no further
 /// input.

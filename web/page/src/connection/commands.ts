@@ -5,7 +5,7 @@ import { call, INPUT_BYTES, session } from "./socket";
 /** The words after `swarmctl`: a command, its flags, and its argument last. */
 export type Words = string[];
 
-/** A message of standard error, which ctl/src/output/message.rs writes. */
+/** A message of standard error, which ctl/base/src/output/message.rs writes. */
 export interface Note {
   text: string;
   isWarning: boolean;

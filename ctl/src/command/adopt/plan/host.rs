@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use swarm_ctl_base::output::human;
 use swarm_types::container::{Mount, MountKind};
 
 use super::super::site::{Facts, Host};
 use super::service::is_data;
 use super::{Plan, PlannedService, World};
-use crate::output::human;
 
 /// Space that must stay free, for the writes during the copy.
 const RESERVE: u64 = 256 << 20;

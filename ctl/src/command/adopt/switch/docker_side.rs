@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use serde_json::Value;
+use swarm_ctl_base::client::UPDATE_TRIES;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_types::node::NodeState;
 use tokio::time::{Instant, sleep};
 
@@ -13,9 +16,6 @@ use super::super::old::{OldService, Stage, Swarm, running};
 use super::super::plan::Plan;
 use super::super::site::Site;
 use super::{PAUSE, STOP_LIMIT};
-use crate::client::UPDATE_TRIES;
-use crate::error::{Failure, Outcome};
-use crate::output;
 
 /// Time for restored services to run.
 const START_LIMIT: Duration = Duration::from_secs(300);

@@ -1,7 +1,8 @@
 //! Certificates that should have been renewed: those of nodes, and those of domains that clients get.
 
+use swarm_ctl_base::output::human;
+
 use super::{Cluster, Finding, alert, machines, wrong};
-use crate::output::human;
 
 /// Finds certificates that should have been renewed: nodes do that before 80 % of the lifetime are over.
 pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {

@@ -1,9 +1,9 @@
 //! Nodes that are not ready, or do not respond.
 
+use swarm_ctl_base::output::human;
 use swarm_types::node::{NodeReason, NodeState};
 
 use super::{Cluster, Finding, NoMachine, NodeFacts, Verdict, manager, wrong};
-use crate::output::human;
 
 pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut found = Vec::new();

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::Route;
+use swarm_ctl_base::error::Outcome;
 use swarm_stack::model::Hook;
 
 use super::Watcher;
@@ -17,8 +19,6 @@ use crate::command::compose::{image, label, node, start};
 use crate::container::cp::upload_each;
 use crate::container::exec::{Exec, exec, variables};
 use crate::container::subject::Subject;
-use crate::docker_api::Route;
-use crate::error::Outcome;
 
 impl Watcher<'_> {
     async fn run_hook(&self, id: &str, hook: &Hook) -> Outcome {

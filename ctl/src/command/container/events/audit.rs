@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::{AuditRecord, ClusterEvent, ListAuditRecordsRequest};
 use swarm_stack::plan::Difference;
 use swarm_types::network::Network;
@@ -10,8 +12,6 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::time::Timestamp;
 
 use super::{Format, Reader, fits, object, render};
-use crate::error::{Failure, Outcome};
-use crate::output::{self, difference};
 
 /// Prints the records from the time `since` on.
 pub(super) async fn run(reader: &Reader<'_>, since: Timestamp) -> Outcome {

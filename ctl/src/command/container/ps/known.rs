@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::Images;
 use swarm_gateway_model::image::exposed;
@@ -15,9 +17,7 @@ use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::{ContainerStatus, Task};
 
-use crate::client::Client;
 use crate::command::{network, service};
-use crate::error::Outcome;
 
 /// Time limit for a node's answer about an image. Without an answer, only the ports of the task itself count as exposed.
 const PATIENCE: Duration = Duration::from_secs(2);

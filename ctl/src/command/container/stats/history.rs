@@ -10,10 +10,10 @@ use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
 use tonic::Code;
 
-use crate::client::Client;
-use crate::error::{Failure, Outcome};
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 
 /// Time limit for a node's answer. Nodes that do not answer are left out.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) async fn run(
     references: &[String],
     format: &Format,
 ) -> Outcome {
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let most = if format.format.is_none() { CURVE } else { STEPS };
     let span = Span::new(since, now, most);
     let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;

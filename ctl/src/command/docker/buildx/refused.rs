@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::error::{Failure, Outcome};
+use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Commands of the plugin, with their alternatives.
 const COMMANDS: &[(&str, &str)] = &[

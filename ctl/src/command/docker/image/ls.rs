@@ -1,14 +1,14 @@
 //! `images`: lists the images of the called node.
 
 use serde_json::{Value, json};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
 use swarm_types::text::human::duration;
 use swarm_types::time::Timestamp;
 
 use super::{split, tree};
-use crate::docker_api::{DockerApi, Route};
-use crate::error::Outcome;
-use crate::output::listing::{Column, Format, Listing, Row};
-use crate::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image ls` lists the images of all nodes.")]
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
     if args.tree {
         return tree::print(&listed, args.no_trunc, api).await;
     }
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let columns = if args.digests { WITH_DIGESTS } else { COLUMNS };
     let images = listed.as_array().into_iter().flatten();
     let rows = images.flat_map(|image| rows(image, columns, args.no_trunc, now)).collect();

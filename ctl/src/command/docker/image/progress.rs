@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::output::{self, human};
+use swarm_ctl_base::output::{self, human};
 
 /// Characters of the bar of a layer.
 const BAR: u64 = 40;

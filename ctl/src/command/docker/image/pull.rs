@@ -5,16 +5,16 @@ use std::io::IsTerminal;
 use http::{Method, Response};
 use hyper::body::Incoming;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::registry::with_login;
 
 use swarm_types::image::name::{ImageName, with_default_tag};
 
 use super::progress::{Layers, line};
 use super::split;
-use crate::docker_api::{DockerApi, Route, empty, objects, request};
-use crate::error::{Failure, Outcome};
 use crate::flags::trust::TrustFlag;
-use crate::output;
-use crate::registry::with_login;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image pull` pulls it on all nodes.")]

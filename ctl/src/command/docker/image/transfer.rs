@@ -7,17 +7,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures::StreamExt;
 use http::Method;
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{Body, DockerApi, Route, empty, request, streamed};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::registry::with_login;
 use swarm_gateway_model::platform::fits;
 use tokio_util::io::ReaderStream;
 
 use super::pull::{Shown, progress};
 use super::{check_platform, of_platform, split};
 use crate::container::export;
-use crate::docker_api::{Body, DockerApi, Route, empty, request, streamed};
-use crate::error::{Failure, Outcome};
 use crate::flags::trust::TrustFlag;
-use crate::output;
-use crate::registry::with_login;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,11 +1,11 @@
 //! `images --tree`: lists each image once, with all its names.
 
 use serde_json::Value;
+use swarm_ctl_base::docker_api::{DockerApi, Route};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::{self, human, table};
 
 use super::ls::short;
-use crate::docker_api::{DockerApi, Route};
-use crate::error::Outcome;
-use crate::output::{self, human, table};
 
 const HEADERS: [&str; 4] = ["IMAGE", "ID", "DISK USAGE", "EXTRA"];
 /// Marks an image that a container needs.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures::Stream;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::CHUNK_BYTES;
 use swarm_types::defaults::MAX_DOCKERFILE_BYTES;
 use swarm_types::image::path_pattern::PathPatterns;
@@ -15,7 +16,6 @@ use tar::{Builder, Header, HeaderMode};
 use tokio::sync::mpsc;
 
 use super::within;
-use crate::error::{Failure, Outcome};
 
 /// Source of the files.
 #[derive(Debug)]

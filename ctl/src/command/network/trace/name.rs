@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use swarm_ctl_base::output::table;
 use swarm_types::network::endpoint::EndpointMode;
 use swarm_types::network::set::{ServiceEndpoint, TaskEndpoint};
 use swarm_types::network::{Network, NetworkDriver};
@@ -11,7 +12,6 @@ use swarm_types::task::Task;
 
 use super::path::World;
 use super::rules::{self, Chain};
-use crate::output::table;
 
 /// All networks on which the service has a name.
 pub(super) struct Names {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
+use swarm_ctl_base::output::{port, table};
 use swarm_types::id::{NetworkId, NodeId, TaskId};
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::{EndpointMode, Port, Protocol, PublishMode};
@@ -21,7 +22,6 @@ use swarm_worker_network_plan::port::{Arrival, PortKey};
 use swarm_worker_network_plan::service::shares;
 
 use super::rules::{self, Chain};
-use crate::output::{port, table};
 
 /// State of the cluster, as returned by a manager.
 pub(super) struct World<'a> {

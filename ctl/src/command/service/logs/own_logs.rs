@@ -2,12 +2,12 @@
 
 use futures::StreamExt;
 use futures::stream::{self, select_all};
+use swarm_ctl_base::client::{Client, Tasks};
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::{LogOptions, ReadLogRequest};
 use swarm_types::id::is_prefix;
 
 use super::{LogFlags, Prefixes, prefix, print};
-use crate::client::{Client, Tasks};
-use crate::error::{Failure, Outcome};
 use crate::flags::since;
 
 /// Prints the logs of a worker's own tasks. `reference`: name of a service, or name or id of a task.
@@ -23,7 +23,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, own: Tasks, client: &
             "no task of {reference} is on this node, and workers only know their own tasks: use a manager"
         )));
     }
-    let now = crate::system::now();
+    let now = swarm_ctl_base::system::now();
     let time = |text: &Option<String>| {
         text.as_deref().map(|text| since::parse(text, now)).transpose().map_err(Failure::Usage)
     };

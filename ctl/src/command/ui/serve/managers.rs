@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use swarm_ctl_base::client::{Client, RELAY};
+use swarm_ctl_base::endpoint::{Context, Contexts, Target};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::own_certificate;
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::web_login_client::WebLoginClient;
 use swarm_proto::v1::{self, AuthenticateRequest};
@@ -16,11 +20,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::client::{Client, RELAY};
 use crate::command::service::history;
-use crate::endpoint::{Context, Contexts, Target};
-use crate::error::Outcome;
-use crate::own_certificate;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
