@@ -5,7 +5,6 @@ mod command;
 mod container;
 mod docker;
 mod docker_line;
-mod flags;
 mod help;
 mod host;
 mod parse;

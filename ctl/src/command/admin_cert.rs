@@ -45,7 +45,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "output", "docker", "ttl"])]
     revoke: Option<String>,
     /// Validity period [default: same as node certificates]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = crate::flags::duration::parse)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = swarm_ctl_flags::duration::parse)]
     ttl: Option<Duration>,
     /// A viewer reads lists, states and logs; an operator also deploys and runs commands in containers; an admin also
     /// manages nodes, users, keys and backups [default: admin]

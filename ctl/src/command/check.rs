@@ -23,10 +23,10 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
-use crate::flags::duration;
 pub(crate) use finding::of_trouble;
 use finding::{Cluster, Finding, Verdict};
 pub(crate) use open_port::open_ports;
+use swarm_ctl_flags::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(

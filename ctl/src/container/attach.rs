@@ -4,11 +4,11 @@ use http::Method;
 use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
 use swarm_ctl_base::error::{Failure, Outcome, exit_with};
+use swarm_ctl_flags::standalone::Attached;
 
 use super::detach_keys::DetachKeys;
 use super::session::{End, Session, Signals};
 use super::terminal;
-use crate::flags::standalone::Attached;
 
 /// Exit codes for a container that could not be started.
 pub(crate) const FAILED: u8 = 125;

@@ -7,13 +7,13 @@ use serde_json::json;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, exit_with};
 use swarm_ctl_base::text_file;
+use swarm_ctl_flags::env;
 
 use super::attach::{FAILED, NOT_EXECUTABLE, code_of};
 use super::detach_keys::DetachKeys;
 use super::session::{End, Session, Signals};
 use super::subject::Subject;
 use super::terminal;
-use crate::flags::env;
 
 /// A program, and options for its input and output.
 #[derive(Debug, Default)]

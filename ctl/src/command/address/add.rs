@@ -13,7 +13,7 @@ use swarm_types::network::floating::{self, FloatingSpec};
 use swarm_types::task::placement::Constraint;
 use tokio::time::{Instant, sleep};
 
-use crate::flags::create::constraint;
+use swarm_ctl_flags::create::constraint;
 
 /// Longer than the time limit of a hook.
 const TIMEOUT: Duration = Duration::from_secs(75);

@@ -34,11 +34,11 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_types::defaults::DOCKER_SOCKETS;
 
-use crate::flags::duration;
 use docker::Docker;
 use old::Swarm;
 use plan::{Choices, Plan};
 use site::{Direction, Facts, Site};
+use swarm_ctl_flags::duration;
 use switch::Signals;
 
 #[derive(Debug, clap::Args)]

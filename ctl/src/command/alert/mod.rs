@@ -12,7 +12,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_proto::v1::{ChangeAlertsRequest, TestAlertsRequest};
 
-use crate::flags::duration;
+use swarm_ctl_flags::duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertCommand {

@@ -4,7 +4,7 @@ use swarm_gateway_model::request::create::{DeviceField, Host};
 use swarm_stack::model::{Device, DeviceMapping, Service};
 use swarm_types::container::cdi;
 
-use crate::flags::device_request::{self, DeviceRequest};
+use swarm_ctl_flags::device_request::{self, DeviceRequest};
 
 /// Adds the devices to the fields of `HostConfig`.
 pub(super) fn apply(service: &Service, host: &mut Host) -> Result<(), String> {

@@ -7,6 +7,7 @@ use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_flags::since;
 use swarm_stack::model::PullPolicy;
 use swarm_types::time::Timestamp;
 
@@ -16,7 +17,6 @@ use super::node::Node;
 use super::project::Project;
 use crate::command::docker::image::pull::{Shown, pull};
 use crate::command::docker::image::{Push, push_image};
-use crate::flags::since;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PullArgs {

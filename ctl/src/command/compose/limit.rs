@@ -3,7 +3,7 @@
 use swarm_gateway_model::request::create::{Host, OfDevice, UlimitField};
 use swarm_stack::model::{BlockLimit, BlockWeight, Service, Ulimit};
 
-use crate::flags::standalone::limit::swap;
+use swarm_ctl_flags::standalone::limit::swap;
 
 /// Adds the limits to the fields of `HostConfig`.
 pub(super) fn apply(service: &Service, host: &mut Host) -> Result<(), String> {

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::standalone::set;
 use swarm_stack::model::{Network, Volume};
 
 use super::label;
@@ -14,7 +15,6 @@ use super::mount;
 use super::network;
 use super::node::Node;
 use super::project::Project;
-use crate::flags::standalone::set;
 
 /// Release of Compose whose commands these are. Scripts compare it. In a label, it shows that a hash is one of ours.
 pub(super) const VERSION: &str = "2.40.3+swarmd";

@@ -15,7 +15,7 @@ use swarm_proto::v1::{ClusterEvent, EventsRequest, EventsResponse};
 use swarm_types::image::name::is_same;
 use swarm_types::time::Timestamp;
 
-use crate::flags::since;
+use swarm_ctl_flags::since;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl events --since 10m --filter type=task --filter event=failed")]

@@ -17,7 +17,7 @@ use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
-use crate::flags::since;
+use swarm_ctl_flags::since;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

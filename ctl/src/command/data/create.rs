@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::label;
 use swarm_proto::v1::{self, CreateDataRequest, cluster_change::Change};
 use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::meta::Annotations;
 
 use super::source;
 use crate::command::dry_run;
-use crate::flags::label;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: printf %s \"$PASSWORD\" | swarmctl secret create db-password -")]

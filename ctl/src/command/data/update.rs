@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::label;
 use swarm_proto::v1::{self, UpdateDataRequest};
 use swarm_types::data::DataKind;
 
 use super::source;
 use crate::command::dry_run;
-use crate::flags::label;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

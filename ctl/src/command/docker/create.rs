@@ -8,12 +8,12 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::text_file;
+use swarm_ctl_flags::standalone::{Attached, Files, StandaloneFlags};
+use swarm_ctl_flags::trust::TrustFlag;
 
 use swarm_types::image::name::with_default_tag;
 
 use super::image::pull;
-use crate::flags::standalone::{Attached, Files, StandaloneFlags};
-use crate::flags::trust::TrustFlag;
 
 /// Flags and arguments that `create` and `run` share.
 #[derive(Debug, clap::Args)]

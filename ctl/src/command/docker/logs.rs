@@ -6,9 +6,9 @@ use http::header::CONTENT_TYPE;
 use swarm_ctl_base::docker_api::{DockerApi, Frames, Route, empty, pieces, request};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::since;
 
 use crate::container::subject::task_instead;
-use crate::flags::since;
 
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]

@@ -6,6 +6,8 @@ use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_flags::label;
+use swarm_ctl_flags::standalone::{pairs, set};
 
 use clap::Subcommand;
 use ipnet::IpNet;
@@ -13,8 +15,6 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 
 use super::state::deleted;
-use crate::flags::label;
-use crate::flags::standalone::{pairs, set};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {

@@ -7,8 +7,8 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output::{self, human};
 
-use crate::flags::standalone::limit::LimitFlags;
-use crate::flags::standalone::restart;
+use swarm_ctl_flags::standalone::limit::LimitFlags;
+use swarm_ctl_flags::standalone::restart;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StopArgs {

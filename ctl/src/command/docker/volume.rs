@@ -8,10 +8,10 @@ use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_flags::label;
+use swarm_ctl_flags::standalone::{pairs, set};
 
 use super::state::{deleted, reclaimed};
-use crate::flags::label;
-use crate::flags::standalone::{pairs, set};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {

@@ -22,11 +22,11 @@ use swarm_ctl_base::endpoint::Target;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::registry::DockerConfig;
+use swarm_ctl_flags::host;
+use swarm_ctl_flags::trust::TrustFlag;
 
 use self::progress::{Mode, Progress};
 use super::node::{Nodes, builder};
-use crate::flags::host;
-use crate::flags::trust::TrustFlag;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,8 +8,8 @@ use swarm_ctl_base::output;
 use swarm_proto::v1::{CreateNetworkRequest, PutNetworkConfigRequest};
 use swarm_types::network::{NetworkConfig, NetworkDriver, NetworkSpec};
 
-use crate::flags::ipam::IpamFlags;
-use crate::flags::label;
+use swarm_ctl_flags::ipam::IpamFlags;
+use swarm_ctl_flags::label;
 
 /// Docker's name of the MTU option.
 pub(crate) const MTU: &str = "com.docker.network.driver.mtu";

@@ -17,9 +17,9 @@ use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 
-use crate::flags::publish;
 use name::Names;
 use path::{PortPath, World};
+use swarm_ctl_flags::publish;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -5,6 +5,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::level;
 use swarm_ctl_base::output;
 use swarm_ctl_base::text_file;
+use swarm_ctl_flags::create::CreateFlags;
 use swarm_gateway_model::name;
 use swarm_proto::v1::{CreateServiceRequest, cluster_change::Change};
 
@@ -12,7 +13,6 @@ use super::image::{self, Looked};
 use super::registry_login;
 use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
-use crate::flags::create::CreateFlags;
 use crate::progress::{self, Wait};
 
 #[derive(Debug, clap::Args)]

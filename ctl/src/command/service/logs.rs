@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use swarm_ctl_base::client::{Client, task_name};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::since;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{GetTaskRequest, LogLine, LogOptions, LogsRequest};
 use swarm_types::task::Task;
@@ -15,7 +16,6 @@ use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
 
 use crate::container::logs::Lines;
-use crate::flags::since;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

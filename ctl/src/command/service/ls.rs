@@ -161,7 +161,7 @@ mod tests {
         let mut service =
             Service { id: "s1".into(), spec: testing::service("web").build(), ..Service::default() };
         for text in ["8080-8081:80-81", "published=90,target=90,mode=host", "30000:53/udp"] {
-            service.endpoint.ports.extend(crate::flags::publish::parse(text).unwrap().0);
+            service.endpoint.ports.extend(swarm_ctl_flags::publish::parse(text).unwrap().0);
         }
         let entry = ServiceEntry {
             service: Some((&service).into()),

@@ -3,6 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::update::UpdateFlags;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -11,7 +12,6 @@ use super::image::{self, Looked};
 use super::registry_login;
 use crate::command::volume::anonymous;
 use crate::command::{domain, dry_run, network};
-use crate::flags::update::UpdateFlags;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

@@ -31,7 +31,7 @@ pub(crate) struct Args {
     #[arg(long)]
     rotate: bool,
     /// Validity period of node certificates from now on, at least 1h
-    #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = crate::flags::duration::parse)]
+    #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = swarm_ctl_flags::duration::parse)]
     cert_expiry: Option<Duration>,
     /// Exit without waiting for the nodes
     #[arg(short, long)]

@@ -9,7 +9,7 @@ use swarm_types::domain::trusted_proxy::TrustedProxy;
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::valid::Invalid;
 
-use crate::flags::{decimal, duration, label};
+use swarm_ctl_flags::{decimal, duration, label};
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(crate) struct Settings {

@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn ports_are_those_of_the_node() {
         let mut one = task("t1", 1, 0, TaskState::Running, "");
-        let ports = crate::flags::publish::parse("published=8081,target=80,mode=host").unwrap().0;
+        let ports = swarm_ctl_flags::publish::parse("published=8081,target=80,mode=host").unwrap().0;
         one.status.container = Some(swarm_types::task::ContainerStatus { ports, ..Default::default() });
         let format = Format { format: Some("{{.Ports}}".into()), quiet: false };
         let flags = TaskFlags::default();
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn running_tasks_have_the_sources_of_their_service() {
-        let port = |text| crate::flags::publish::parse(text).unwrap().0[0];
+        let port = |text| swarm_ctl_flags::publish::parse(text).unwrap().0[0];
         let direct = port("published=8081,target=80,mode=host");
         let mut owner = Service { id: "s1".into(), ..Service::default() };
         owner.spec.endpoint.ports = vec![port("8080:80"), direct, port("8082:80")];

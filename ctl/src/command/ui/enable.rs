@@ -6,6 +6,7 @@ use clap::Parser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{level, output};
+use swarm_ctl_flags::create::CreateFlags;
 use swarm_identity::server_certificate::self_signed;
 use swarm_proto::v1::{self, cluster_change::Change};
 use swarm_types::data::DataSpec;
@@ -16,7 +17,6 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::web::{self, ARGUMENTS, IMAGE, PORT, PROGRAM, SECRET, SERVICE, URL_FLAG};
 
 use crate::command::{domain, service};
-use crate::flags::create::CreateFlags;
 use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]

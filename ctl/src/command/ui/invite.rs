@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long)]
     no_exec: bool,
     /// Time within which the link must be used [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = crate::flags::duration::parse_long)]
+    #[arg(long, value_name = "DURATION", value_parser = swarm_ctl_flags::duration::parse_long)]
     ttl: Option<Duration>,
     /// Print the link with its ID and expiry as JSON
     #[arg(long, value_parser = ["json"])]

@@ -8,8 +8,8 @@ use swarm_proto::v1::CreateVolumeRequest;
 use swarm_types::meta::Annotations;
 use swarm_types::volume::VolumeSpec;
 
-use crate::flags::label;
-use crate::flags::volume_backup::BackupFlags;
+use swarm_ctl_flags::label;
+use swarm_ctl_flags::volume_backup::BackupFlags;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: a directory on a file server, shared by all nodes\n\

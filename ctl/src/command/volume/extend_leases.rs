@@ -8,7 +8,7 @@ use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::ExtendLeasesRequest;
 use swarm_types::volume::standby::{FAILOVER_MAX, MANAGER_EXTENSION};
 
-use crate::flags::duration;
+use swarm_ctl_flags::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume extend-leases --for 10m\n\

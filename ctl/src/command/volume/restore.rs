@@ -4,6 +4,7 @@ use clap::builder::NonEmptyStringValueParser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_flags::{since, time_of_day};
 use swarm_proto::v1::{
     GetVolumeRequest, ListVolumeBackupsRequest, RestoreSource, RestoreVolumeRequest, VolumeBackup,
 };
@@ -12,7 +13,6 @@ use tonic::Code;
 
 use super::backup::{Shown, follow};
 use crate::command::dry_run::{self, Command, StepFormat};
-use crate::flags::{since, time_of_day};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -2,11 +2,11 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_flags::volume_backup::BackupFlags;
 use swarm_proto::v1::{GetBackupTargetRequest, GetVolumeRequest, ListVolumesRequest};
 use swarm_types::volume::Volume;
 
 use super::Known;
-use crate::flags::volume_backup::BackupFlags;
 
 /// Prints what keeps the flags that were just stored for a volume from having their effect.
 pub(super) async fn warn(client: &Client, reference: &str, flags: &BackupFlags) {

@@ -6,12 +6,12 @@ use clap::builder::NonEmptyStringValueParser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::duration;
 use swarm_proto::v1::{RemoveVolumeSnapshotRequest, SnapshotVolumesRequest, SnapshotVolumesResponse};
 use swarm_types::time::Timestamp;
 use tonic::Code;
 
 use super::together;
-use crate::flags::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -8,7 +8,7 @@ use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
 use swarm_proto::v1::{SetVolumeBackupRequest, UpdateVolumeRequest, UpdateVolumeResponse};
 
-use crate::flags::volume_backup::BackupFlags;
+use swarm_ctl_flags::volume_backup::BackupFlags;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -9,12 +9,12 @@ use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::registry::with_login;
+use swarm_ctl_flags::trust::TrustFlag;
 
 use swarm_types::image::name::{ImageName, with_default_tag};
 
 use super::progress::{Layers, line};
 use super::split;
-use crate::flags::trust::TrustFlag;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image pull` pulls it on all nodes.")]

@@ -11,13 +11,13 @@ use swarm_ctl_base::docker_api::{Body, DockerApi, Route, empty, request, streame
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::registry::with_login;
+use swarm_ctl_flags::trust::TrustFlag;
 use swarm_gateway_model::platform::fits;
 use tokio_util::io::ReaderStream;
 
 use super::pull::{Shown, progress};
 use super::{check_platform, of_platform, split};
 use crate::container::export;
-use crate::flags::trust::TrustFlag;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,8 +4,8 @@ use swarm_gateway_model::request::standalone::cpu_limit;
 use swarm_proto::v1::{BuildHeader, Isolation, StandaloneSettings, Ulimit as WireUlimit};
 use swarm_types::container::Ulimit;
 
-use crate::flags::standalone::limit::swap;
-use crate::flags::{size, ulimit};
+use swarm_ctl_flags::standalone::limit::swap;
+use swarm_ctl_flags::{size, ulimit};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Limits for each build step")]

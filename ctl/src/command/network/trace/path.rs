@@ -427,7 +427,7 @@ mod tests {
     fn service(text: &str) -> Service {
         let mut service =
             Service { id: "s1".into(), spec: testing::service("web").build(), ..Service::default() };
-        service.endpoint.ports = crate::flags::publish::parse(text).unwrap().0;
+        service.endpoint.ports = swarm_ctl_flags::publish::parse(text).unwrap().0;
         service.endpoint.vips.insert("front".into(), vec![IpAddr::from([10, 0, 1, 100])]);
         service
     }
@@ -464,7 +464,7 @@ mod tests {
             text.contains("Except on w1: a program keeps it.\n") && text.matches("Except on").count() == 1,
             "{text}"
         );
-        service.endpoint.ports = crate::flags::publish::parse("80:80").unwrap().0;
+        service.endpoint.ports = swarm_ctl_flags::publish::parse("80:80").unwrap().0;
         assert!(!way(&service, &[], 80, None).unwrap().text().contains("Except on"), "another port");
     }
 
@@ -571,7 +571,7 @@ mod tests {
     #[test]
     fn host_mode_leads_to_the_task_there() {
         let mut tasks = [task(1, "m1", TaskState::Running), task(2, "w1", TaskState::Running)];
-        let ports = crate::flags::publish::parse("published=8081,target=80,mode=host").unwrap().0;
+        let ports = swarm_ctl_flags::publish::parse("published=8081,target=80,mode=host").unwrap().0;
         tasks[0].status.container = Some(ContainerStatus { ports, ..ContainerStatus::default() });
         // Each node has selected the published port, which only the task's status contains.
         let service = service("target=80,mode=host");

@@ -109,7 +109,7 @@ mod tests {
         };
         ingress.subnets = vec![subnet("10.255.0.0/16"), subnet("fd53:255::/64")];
         let commands = |host_ip: Option<&str>| {
-            let mut port = crate::flags::publish::parse("80:80").unwrap().0[0];
+            let mut port = swarm_ctl_flags::publish::parse("80:80").unwrap().0[0];
             port.host_ip = host_ip.map(|addr| addr.parse().unwrap());
             let chains = of_port(&port, std::slice::from_ref(&ingress));
             chains.iter().map(Chain::command).collect::<Vec<_>>()

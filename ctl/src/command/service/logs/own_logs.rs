@@ -4,11 +4,11 @@ use futures::StreamExt;
 use futures::stream::{self, select_all};
 use swarm_ctl_base::client::{Client, Tasks};
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_flags::since;
 use swarm_proto::v1::{LogOptions, ReadLogRequest};
 use swarm_types::id::is_prefix;
 
 use super::{LogFlags, Prefixes, prefix, print};
-use crate::flags::since;
 
 /// Prints the logs of a worker's own tasks. `reference`: name of a service, or name or id of a task.
 pub(super) async fn show(args: &LogFlags, reference: &str, own: Tasks, client: &Client) -> Outcome {

@@ -7,11 +7,11 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::retry::{Follower, Next};
+use swarm_ctl_flags::since;
 use swarm_proto::v1::{ListNodesRequest, LogLine, LogOptions, ReadRequestsRequest};
 use swarm_types::node::{Node, NodeState};
 
 use super::{LogFlags, stamp};
-use crate::flags::since;
 
 /// Time between attempts to reach a node that is lost.
 const LOST_PAUSE: Duration = Duration::from_secs(5);

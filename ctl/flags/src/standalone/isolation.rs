@@ -6,11 +6,11 @@ use serde_json::Value;
 use swarm_gateway_model::request::create::{DeviceField, Host};
 use swarm_types::container::{Device, cdi};
 
-use crate::flags::device_request::{self, DeviceRequest};
-use crate::flags::{capability, device};
+use crate::device_request::{self, DeviceRequest};
+use crate::{capability, device};
 
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct IsolationFlags {
+pub struct IsolationFlags {
     /// Allow all capabilities and devices of the node
     #[arg(long)]
     privileged: bool,
@@ -75,7 +75,7 @@ fn node_device(text: &str) -> Result<NodeDevice, String> {
 
 impl IsolationFlags {
     /// Replaces the file in `seccomp=FILE` by its content, which `read` returns.
-    pub(crate) fn read_profiles<E>(&mut self, read: impl Fn(&Path) -> Result<String, E>) -> Result<(), E> {
+    pub fn read_profiles<E>(&mut self, read: impl Fn(&Path) -> Result<String, E>) -> Result<(), E> {
         for option in &mut self.security_opt {
             let file = option.strip_prefix("seccomp=").or_else(|| option.strip_prefix("seccomp:"));
             if let Some(file) = file.filter(|file| !matches!(*file, "unconfined" | "builtin")) {

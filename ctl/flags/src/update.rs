@@ -19,10 +19,10 @@ use super::{domain, host, label, mount, words};
 
 /// Flags of `service update`.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct UpdateFlags {
+pub struct UpdateFlags {
     /// New image
     #[arg(long, value_name = "IMAGE")]
-    pub(crate) image: Option<String>,
+    pub image: Option<String>,
     /// New arguments; the text is split like in a shell
     #[arg(long, value_name = "ARGS", allow_hyphen_values = true)]
     args: Option<String>,
@@ -104,12 +104,7 @@ pub(crate) struct UpdateFlags {
 
 impl UpdateFlags {
     /// Applies the given flags to `spec`.
-    pub(crate) fn apply(
-        &self,
-        spec: &mut ServiceSpec,
-        own: Lookup<'_>,
-        known: Known<'_>,
-    ) -> Result<(), String> {
+    pub fn apply(&self, spec: &mut ServiceSpec, own: Lookup<'_>, known: Known<'_>) -> Result<(), String> {
         self.common.apply(spec)?;
         let in_vain = self.publish_rm.iter().filter_map(|r| r.in_vain(&spec.endpoint.ports));
         output::warnings(&in_vain.collect::<Vec<_>>());
@@ -137,18 +132,18 @@ impl UpdateFlags {
     }
 
     /// True if the service gets a domain.
-    pub(crate) fn adds_domain(&self) -> bool {
+    pub fn adds_domain(&self) -> bool {
         !self.domain_add.is_empty()
     }
 
     /// Returns the names of networks that must be looked up on a manager.
-    pub(crate) fn networks(&self) -> impl Iterator<Item = &str> {
+    pub fn networks(&self) -> impl Iterator<Item = &str> {
         let added = self.network_add.iter().map(|wish| wish.name.as_str());
         added.chain(self.network_rm.iter().map(String::as_str))
     }
 
     /// Reads the variables of `--env-stdin`.
-    pub(crate) fn read_input(&mut self) -> Result<(), String> {
+    pub fn read_input(&mut self) -> Result<(), String> {
         if self.env_stdin {
             self.env_add.extend(env::from_json(std::io::stdin().lock())?);
         }

@@ -3,7 +3,7 @@
 use swarm_types::container::Ulimit;
 
 /// Parses one limit.
-pub(crate) fn parse(text: &str) -> Result<Ulimit, String> {
+pub fn parse(text: &str) -> Result<Ulimit, String> {
     let (name, limits) = text
         .split_once('=')
         .ok_or_else(|| format!("`{text}` is not NAME=SOFT[:HARD], e.g. nofile=1024:4096"))?;

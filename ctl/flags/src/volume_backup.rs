@@ -5,25 +5,25 @@ use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
 use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct BackupFlags {
+pub struct BackupFlags {
     /// Back up the volume hourly, daily, weekly, monthly, or on a cron schedule such as "30 2 * * *"; in UTC, or as in
     /// "CRON_TZ=Europe/Berlin daily"; off: only on request
     #[arg(long, value_name = "SCHEDULE")]
-    pub(crate) backup: Option<String>,
+    pub backup: Option<String>,
     /// Backups to keep: the latest one for each of the given number of hours, days, weeks, months or years; or all [default: 7d,4w,6m]
     #[arg(long, value_name = "7d,4w,6m")]
-    pub(crate) keep: Option<String>,
+    pub keep: Option<String>,
     /// What to do with the tasks while the last changes are read: freeze or stop [default: freeze]
     #[arg(long, value_name = "METHOD")]
-    pub(crate) backup_method: Option<String>,
+    pub backup_method: Option<String>,
     /// Shell command to run in a task; its output is the backup
     #[arg(long, value_name = "COMMAND", conflicts_with = "backup_method")]
-    pub(crate) dump: Option<String>,
+    pub dump: Option<String>,
 }
 
 impl BackupFlags {
     /// Returns the policy of a new volume; none if no flag was given.
-    pub(crate) fn policy(self) -> Outcome<Option<BackupPolicy>> {
+    pub fn policy(self) -> Outcome<Option<BackupPolicy>> {
         let BackupFlags { backup, keep, backup_method, dump } = self;
         if [&backup, &keep, &backup_method, &dump].into_iter().all(Option::is_none) {
             return Ok(None);

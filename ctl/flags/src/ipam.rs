@@ -8,7 +8,7 @@ use swarm_types::network::SubnetSpec;
 
 /// Flags for the subnets of a network.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct IpamFlags {
+pub struct IpamFlags {
     /// Subnet, e.g. 10.9.0.0/24; one for each IP version [default: one from the cluster's pools]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     subnet: Vec<IpNet>,
@@ -25,7 +25,7 @@ pub(crate) struct IpamFlags {
 
 impl IpamFlags {
     /// Returns the subnets in the order of the flags, IPv4 first.
-    pub(crate) fn subnets(&self) -> Result<Vec<SubnetSpec>, String> {
+    pub fn subnets(&self) -> Result<Vec<SubnetSpec>, String> {
         if self.subnet.len() < self.ip_range.len() || self.subnet.len() < self.gateway.len() {
             return Err("every ip-range or gateway must have a corresponding subnet".into());
         }

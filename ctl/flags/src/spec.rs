@@ -223,7 +223,7 @@ fn condition(text: &str) -> Result<RestartCondition, String> {
     all.into_iter().find(|c| c.as_str() == text).ok_or_else(|| "expected none, on-failure or any".into())
 }
 
-pub(super) fn order(text: &str) -> Result<UpdateOrder, String> {
+pub(crate) fn order(text: &str) -> Result<UpdateOrder, String> {
     match text {
         "stop-first" => Ok(UpdateOrder::StopFirst),
         "start-first" => Ok(UpdateOrder::StartFirst),
@@ -231,7 +231,7 @@ pub(super) fn order(text: &str) -> Result<UpdateOrder, String> {
     }
 }
 
-pub(super) fn action(text: &str) -> Result<FailureAction, String> {
+pub(crate) fn action(text: &str) -> Result<FailureAction, String> {
     match text {
         "pause" => Ok(FailureAction::Pause),
         "continue" => Ok(FailureAction::Continue),

@@ -15,7 +15,7 @@ pub(crate) fn permille(text: &str) -> Result<u32, String> {
 }
 
 /// Parses a whole number, 0 or more.
-pub(crate) fn count(text: &str) -> Result<u64, String> {
+pub fn count(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let why = match text.strip_prefix('-').unwrap_or(text).parse::<u64>() {
         Ok(n) if n == 0 || !text.starts_with('-') => return Ok(n),
@@ -27,7 +27,7 @@ pub(crate) fn count(text: &str) -> Result<u64, String> {
 }
 
 /// Returns the error for a flag with this text. `expected`: description of valid values.
-pub(super) fn refused(text: &str, why: AmountError, expected: &str) -> String {
+pub(crate) fn refused(text: &str, why: AmountError, expected: &str) -> String {
     match why {
         AmountError::Format => format!("`{text}` is not {expected}"),
         AmountError::Negative | AmountError::TooLarge | AmountError::TooPrecise => format!("`{text}` {why}"),

@@ -20,10 +20,10 @@ use super::{host, label, mount};
 
 /// Flags of `service create`.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct CreateFlags {
+pub struct CreateFlags {
     /// Name of the service [default: generated]
     #[arg(long, value_name = "NAME")]
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     /// replicated, global, replicated-job or global-job [default: replicated, with --schedule replicated-job]
     #[arg(long, value_name = "MODE", value_parser = mode)]
     mode: Option<Mode>,
@@ -32,7 +32,7 @@ pub(crate) struct CreateFlags {
     env: Vec<String>,
     /// File with environment variables; --env takes precedence over it
     #[arg(long, value_name = "FILE")]
-    pub(crate) env_file: Vec<PathBuf>,
+    pub env_file: Vec<PathBuf>,
     /// Set a label on the service
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
@@ -52,7 +52,7 @@ pub(crate) struct CreateFlags {
     /// Network by name or ID, or name=NET,alias=NAME,driver-opt=K=V; also host, bridge and none (loopback only) [default: the
     /// bridge of the task's node, for outgoing connections]
     #[arg(long, value_name = "NETWORK", value_parser = network::parse)]
-    pub(crate) network: Vec<Wish>,
+    pub network: Vec<Wish>,
     /// Publish a port on all nodes: [IP:][published:]target[/tcp|udp|sctp], with ranges, or
     /// published=P,target=P,protocol=tcp,mode=ingress|host,ip=IP; each ,from=SUBNET adds clients that may connect,
     /// and closes the port to all others
@@ -89,13 +89,13 @@ fn mode(text: &str) -> Result<Mode, String> {
 }
 
 /// Parses a constraint.
-pub(crate) fn constraint(text: &str) -> Result<Constraint, String> {
+pub fn constraint(text: &str) -> Result<Constraint, String> {
     Constraint::parse(text).map_err(|e| e.to_string())
 }
 
 impl CreateFlags {
     /// Returns the spec. `files`: names and contents of the environment files, in order.
-    pub(crate) fn spec(
+    pub fn spec(
         &self,
         name: &str,
         files: &[(String, String)],

@@ -3,10 +3,10 @@
 use swarm_types::time::Timestamp;
 use swarm_types::time::zone::TimeZone;
 
-use crate::flags::since;
+use crate::since;
 
 /// Returns the second of the day for `14:02` or `14:02:30`; none for any other text.
-pub(crate) fn parse(text: &str) -> Option<u64> {
+pub fn parse(text: &str) -> Option<u64> {
     let number = |part: &str, end: u64| {
         let is_short = part.len() <= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
         part.parse::<u64>().ok().filter(|number| is_short && *number < end)
@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &str) -> Option<u64> {
 }
 
 /// Returns the end of the last such second, so that a time which a list shows without milliseconds is not later.
-pub(crate) fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Result<Timestamp, String> {
+pub fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Result<Timestamp, String> {
     let start = zone.last_shown(second_of_day, now);
     let missing =
         || "this time of day has not occurred recently: add the date, as in 2026-01-02T15:04:05Z".to_owned();
@@ -29,7 +29,7 @@ pub(crate) fn last(second_of_day: u64, zone: &TimeZone, now: Timestamp) -> Resul
 
 /// Returns the end of the second that a date without an offset means, such as `2026-12-26 15:25:55 CET` or `2026-12-26T15:25`;
 /// none for any other text. Of two such seconds, at the end of summer time, it is the earlier unless the text names the zone.
-pub(crate) fn dated(text: &str, zone: &TimeZone) -> Option<Result<Timestamp, String>> {
+pub fn dated(text: &str, zone: &TimeZone) -> Option<Result<Timestamp, String>> {
     let (date, rest) = text.trim().split_at_checked(10)?;
     let mut words = rest.strip_prefix('T').unwrap_or(rest).split_whitespace();
     let second = words.next().map_or(Some(0), parse)?;

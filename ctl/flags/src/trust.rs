@@ -3,7 +3,7 @@
 use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct TrustFlag {
+pub struct TrustFlag {
     /// Accept images without a signature; =false is rejected, because signatures are not checked
     #[arg(long, action = clap::ArgAction::Set, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_short_help = true)]
     disable_content_trust: bool,
@@ -11,7 +11,7 @@ pub(crate) struct TrustFlag {
 
 impl TrustFlag {
     /// Refuses to go on if only signed images are wanted.
-    pub(crate) fn check(&self) -> Outcome {
+    pub fn check(&self) -> Outcome {
         match self.disable_content_trust {
             true => Ok(()),
             false => Err(Failure::Usage(

@@ -3,7 +3,7 @@
 use swarm_types::container::{HOST_GATEWAY, HostName};
 
 /// Parses `name:ip` or `name=ip`. An IPv6 address may be in brackets. `host-gateway` stands for the task's node.
-pub(crate) fn parse(text: &str) -> Result<HostName, String> {
+pub fn parse(text: &str) -> Result<HostName, String> {
     let (name, ip) = text
         .split_once('=')
         .or_else(|| text.split_once(':'))

@@ -11,9 +11,9 @@ use super::fields;
 
 /// A parsed `--network` flag.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub struct Wish {
     /// Name or id of the network.
-    pub(crate) name: String,
+    pub name: String,
     pub(crate) aliases: Vec<String>,
     pub(crate) options: BTreeMap<String, String>,
 }

@@ -9,7 +9,7 @@ use super::fields;
 use super::publish::{self, Published, Removal};
 
 /// Returns a flag's value without its fields `from=`, and their sources.
-pub(super) fn split(text: &str) -> Result<(String, Vec<IpNet>), String> {
+pub(crate) fn split(text: &str) -> Result<(String, Vec<IpNet>), String> {
     if !text.to_ascii_lowercase().contains("from=") {
         return Ok((text.to_owned(), Vec::new()));
     }
@@ -27,7 +27,7 @@ pub(super) fn split(text: &str) -> Result<(String, Vec<IpNet>), String> {
 }
 
 /// Parses a port of a container that is no task.
-pub(crate) fn without_sources(text: &str) -> Result<Published, String> {
+pub fn without_sources(text: &str) -> Result<Published, String> {
     let published = publish::parse(text)?;
     match published.1.is_empty() {
         true => Ok(published),
@@ -40,7 +40,7 @@ pub(crate) fn without_sources(text: &str) -> Result<Published, String> {
 }
 
 /// Adds the sources of a new service's ports to those in its labels.
-pub(super) fn add(spec: &mut ServiceSpec, flags: &[Published]) -> Result<(), String> {
+pub(crate) fn add(spec: &mut ServiceSpec, flags: &[Published]) -> Result<(), String> {
     let mut sources = PortSources::from_labels(&spec.annotations.labels)?;
     set(&mut sources, flags);
     sources.store(spec);
@@ -49,7 +49,7 @@ pub(super) fn add(spec: &mut ServiceSpec, flags: &[Published]) -> Result<(), Str
 
 /// Changes the ports as [`publish::change`] does. A port that is added again without `from=` keeps its sources, also
 /// on another address, unless it is removed first.
-pub(super) fn change(spec: &mut ServiceSpec, add: &[Published], remove: &[Removal]) -> Result<(), String> {
+pub(crate) fn change(spec: &mut ServiceSpec, add: &[Published], remove: &[Removal]) -> Result<(), String> {
     if add.is_empty() && remove.is_empty() {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use swarm_types::meta::Labels;
 
 /// Parses one `key[=value]`.
-pub(crate) fn parse(text: &str) -> Result<(String, String), String> {
+pub fn parse(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.is_empty() {
         return Err(format!("invalid label: `{text}` has no name"));
@@ -12,7 +12,7 @@ pub(crate) fn parse(text: &str) -> Result<(String, String), String> {
 }
 
 /// Removes labels, then adds new ones, so adding takes precedence.
-pub(crate) fn change(labels: &mut Labels, add: &[(String, String)], remove: &[String]) {
+pub fn change(labels: &mut Labels, add: &[(String, String)], remove: &[String]) {
     for key in remove {
         labels.remove(key);
     }

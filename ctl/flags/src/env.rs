@@ -11,11 +11,7 @@ pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// Merges the lines of environment files with `flags`. The last value of a variable applies, so flags take precedence
 /// over files. If the client lacks the variable of a name alone, a line of a file is left out, and a flag removes the
 /// image's variable, as in Docker. The path of a file is used in messages.
-pub(crate) fn merge(
-    files: &[(String, String)],
-    flags: &[String],
-    own: Lookup<'_>,
-) -> Result<Vec<String>, String> {
+pub fn merge(files: &[(String, String)], flags: &[String], own: Lookup<'_>) -> Result<Vec<String>, String> {
     let mut env = Vec::new();
     for (path, text) in files {
         let lines = lines(path, text)?;

@@ -1,9 +1,9 @@
 //! Flags of `run` and `create`, and their conversion to the request that creates a container of one node.
 
 pub(crate) mod isolation;
-pub(crate) mod limit;
+pub mod limit;
 pub(crate) mod mount;
-pub(crate) mod network;
+pub mod network;
 #[cfg(test)]
 mod tests;
 
@@ -25,19 +25,19 @@ use network::NetworkFlags;
 
 /// Settings of a container.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct StandaloneFlags {
+pub struct StandaloneFlags {
     /// Environment variable NAME=VALUE; without =VALUE, the value of your environment variable is used
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
     /// File with environment variables; --env takes precedence over it
     #[arg(long, value_name = "FILE")]
-    pub(crate) env_file: Vec<PathBuf>,
+    pub env_file: Vec<PathBuf>,
     /// Set a label on the container
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label::parse)]
     label: Vec<(String, String)>,
     /// File with one label per line
     #[arg(long, value_name = "FILE")]
-    pub(crate) label_file: Vec<PathBuf>,
+    pub label_file: Vec<PathBuf>,
     /// Annotation for the container runtime, as KEY=VALUE
     #[arg(long, value_name = "KEY=VALUE", value_parser = label::parse)]
     annotation: Vec<(String, String)>,
@@ -61,10 +61,10 @@ pub(crate) struct StandaloneFlags {
     domainname: String,
     /// Keep standard input open and attach it to the container
     #[arg(short, long)]
-    pub(crate) interactive: bool,
+    pub interactive: bool,
     /// Allocate a pseudo-TTY
     #[arg(short, long)]
-    pub(crate) tty: bool,
+    pub tty: bool,
     /// Run an init process in the container that forwards signals and reaps orphaned processes
     #[arg(long)]
     init: bool,
@@ -73,7 +73,7 @@ pub(crate) struct StandaloneFlags {
     restart: Option<Restart>,
     /// Remove the container and its anonymous volumes when it exits
     #[arg(long)]
-    pub(crate) rm: bool,
+    pub rm: bool,
     /// Signal that stops the container [default: the image's, else SIGTERM]
     #[arg(long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
     stop_signal: String,
@@ -97,26 +97,26 @@ pub(crate) struct StandaloneFlags {
     #[command(flatten)]
     fixed_limits: FixedLimitFlags,
     #[command(flatten)]
-    pub(crate) isolation: IsolationFlags,
+    pub isolation: IsolationFlags,
 }
 
 /// Texts of the files that the flags name, each with its path.
 #[derive(Debug, Default)]
-pub(crate) struct Files {
-    pub(crate) env: Vec<(String, String)>,
-    pub(crate) labels: Vec<(String, String)>,
+pub struct Files {
+    pub env: Vec<(String, String)>,
+    pub labels: Vec<(String, String)>,
 }
 
 /// Streams of the container that the client is connected to while it runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Attached {
-    pub(crate) stdin: bool,
-    pub(crate) stdout: bool,
-    pub(crate) stderr: bool,
+pub struct Attached {
+    pub stdin: bool,
+    pub stdout: bool,
+    pub stderr: bool,
 }
 
 /// Parses a restart policy.
-pub(crate) fn restart(text: &str) -> Result<Restart, String> {
+pub fn restart(text: &str) -> Result<Restart, String> {
     let (name, most) = text.split_once(':').unwrap_or((text, ""));
     let count = match most {
         "" if !text.ends_with(':') => 0,
@@ -135,7 +135,7 @@ pub(crate) fn restart(text: &str) -> Result<Restart, String> {
 }
 
 /// Sets a field, unless the value is empty: the daemon's default applies to missing fields.
-pub(crate) fn set(fields: &mut Value, name: &str, value: impl Into<Value>) {
+pub fn set(fields: &mut Value, name: &str, value: impl Into<Value>) {
     let value = value.into();
     let is_empty = match &value {
         Value::Null | Value::Bool(false) => true,
@@ -150,13 +150,13 @@ pub(crate) fn set(fields: &mut Value, name: &str, value: impl Into<Value>) {
 }
 
 /// Returns pairs as a JSON object.
-pub(crate) fn pairs<'a>(pairs: impl IntoIterator<Item = &'a (String, String)>) -> Value {
+pub fn pairs<'a>(pairs: impl IntoIterator<Item = &'a (String, String)>) -> Value {
     pairs.into_iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect::<Map<_, _>>().into()
 }
 
 impl StandaloneFlags {
     /// Returns the body of the request.
-    pub(crate) fn body(
+    pub fn body(
         &self,
         image: &str,
         command: &[String],

@@ -9,10 +9,10 @@ use swarm_types::container::{DnsSettings, HOST_GATEWAY, HostName};
 use swarm_types::network::endpoint::Port;
 use swarm_types::text::port;
 
-use crate::flags::host;
-use crate::flags::network::parse_with;
-use crate::flags::publish::Published;
-use crate::flags::publish_source;
+use crate::host;
+use crate::network::parse_with;
+use crate::publish::Published;
+use crate::publish_source;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct NetworkFlags {
@@ -175,7 +175,7 @@ fn endpoints(places: &[Place]) -> Result<BTreeMap<String, Endpoint>, String> {
 }
 
 /// Returns the published ports by the port of the container.
-pub(crate) fn bindings(published: &[Published]) -> BTreeMap<String, Vec<Binding>> {
+pub fn bindings(published: &[Published]) -> BTreeMap<String, Vec<Binding>> {
     let mut all: BTreeMap<String, Vec<Binding>> = BTreeMap::new();
     for Published(ports, _) in published {
         let Some((first, last)) = ports.first().zip(ports.last()) else { continue };

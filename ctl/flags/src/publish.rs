@@ -9,7 +9,7 @@ use super::{fields, publish_source};
 
 /// The ports of one flag, several for a range, and their sources if it has any.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Published(pub(crate) Vec<Port>, pub(crate) Vec<IpNet>);
+pub struct Published(pub Vec<Port>, pub Vec<IpNet>);
 
 /// The ports of one `--publish-rm` flag.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) struct Removal {
 }
 
 /// Parses one `--publish` flag.
-pub(crate) fn parse(text: &str) -> Result<Published, String> {
+pub fn parse(text: &str) -> Result<Published, String> {
     let (text, sources) = publish_source::split(text)?;
     let ports = if text.contains('=') { long(&text) } else { short(&text) };
     Ok(Published(ports?, sources))
@@ -53,7 +53,7 @@ impl Removal {
         Some(format!("no published port matches --publish-rm {target}{}", hint.unwrap_or_default()))
     }
 
-    pub(super) fn fits(&self, port: &Port) -> bool {
+    pub(crate) fn fits(&self, port: &Port) -> bool {
         self.ports.iter().any(|p| {
             (p.target, p.protocol) == (port.target, port.protocol)
                 && (p.published == 0 || p.published == port.published)
@@ -115,7 +115,7 @@ fn short(text: &str) -> Result<Vec<Port>, String> {
 }
 
 /// Parses `tcp`, `udp` or `sctp`.
-pub(crate) fn protocol(word: &str) -> Result<Protocol, String> {
+pub fn protocol(word: &str) -> Result<Protocol, String> {
     port::protocol(word).map_err(|why| why.to_string())
 }
 

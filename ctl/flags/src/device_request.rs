@@ -9,24 +9,24 @@ use super::fields;
 
 /// Devices with one set of capabilities, as flags and Compose files name them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DeviceRequest {
+pub struct DeviceRequest {
     /// Empty: the node chooses one by the capabilities.
-    pub(crate) driver: String,
+    pub driver: String,
     /// Number of devices; -1: all.
-    pub(crate) count: i64,
-    pub(crate) ids: Vec<String>,
-    pub(crate) capabilities: Vec<String>,
-    pub(crate) options: BTreeMap<String, String>,
+    pub count: i64,
+    pub ids: Vec<String>,
+    pub capabilities: Vec<String>,
+    pub options: BTreeMap<String, String>,
 }
 
 impl DeviceRequest {
     /// Returns the request for devices with these names in CDI.
-    pub(crate) fn cdi(ids: Vec<String>) -> DeviceRequest {
+    pub fn cdi(ids: Vec<String>) -> DeviceRequest {
         DeviceRequest { driver: "cdi".into(), ids, ..DeviceRequest::default() }
     }
 
     /// Returns the entry of the request that Docker's client sends.
-    pub(crate) fn field(&self) -> create::DeviceRequest {
+    pub fn field(&self) -> create::DeviceRequest {
         create::DeviceRequest {
             driver: self.driver.clone(),
             count: self.count,
@@ -91,7 +91,7 @@ pub(crate) fn gpus(text: &str) -> Result<DeviceRequest, String> {
 }
 
 /// Parses a number of devices, or `all`.
-pub(crate) fn count(text: &str) -> Result<i64, String> {
+pub fn count(text: &str) -> Result<i64, String> {
     match text {
         "all" => Ok(-1),
         number => number.parse().map_err(|_| format!("`{number}` is neither a number of GPUs nor `all`")),

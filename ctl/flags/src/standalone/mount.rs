@@ -8,7 +8,7 @@ use swarm_gateway_model::request::create::Create;
 use swarm_types::container::Mount;
 use swarm_types::text::volume as short;
 
-use crate::flags::mount;
+use crate::mount;
 
 /// Path of the socket where clients of Docker's API look for it.
 const SOCKET: &str = "/var/run/docker.sock";

@@ -3,12 +3,12 @@
 use swarm_gateway_model::request::create::{Host, OfDevice, Restart, UlimitField};
 use swarm_types::container::Ulimit;
 
-use crate::flags::setting::SettingFlags;
-use crate::flags::{decimal, label, size, ulimit};
+use crate::setting::SettingFlags;
+use crate::{decimal, label, size, ulimit};
 
 /// Limits that can be changed later.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct LimitFlags {
+pub struct LimitFlags {
     /// Number of CPUs, e.g. 1.5
     #[arg(long, value_name = "N", value_parser = decimal::cpus)]
     cpus: Option<u64>,
@@ -103,7 +103,7 @@ pub(crate) struct FixedLimitFlags {
 }
 
 /// Parses a size, or -1 for no limit.
-pub(crate) fn swap(text: &str) -> Result<i64, String> {
+pub fn swap(text: &str) -> Result<i64, String> {
     if text == "-1" {
         return Ok(-1);
     }
@@ -121,7 +121,7 @@ fn of_device(text: &str) -> Result<(String, u64), String> {
 
 impl LimitFlags {
     /// Returns the fields of `HostConfig` that `update` can change.
-    pub(crate) fn host(&self, restart: Option<Restart>) -> Host {
+    pub fn host(&self, restart: Option<Restart>) -> Host {
         Host {
             nano_cpus: self.cpus,
             cpu_shares: self.cpu_shares,
