@@ -2,7 +2,6 @@
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
 mod command;
-mod container;
 mod docker;
 mod docker_line;
 mod help;

@@ -5,8 +5,9 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_container::build;
 
-use super::image::{build, history, inspect, load, ls, prune, pull, push, rm, save, tag};
+use super::image::{history, inspect, load, ls, prune, pull, push, rm, save, tag};
 use crate::command::docker::image::{ImportArgs, import};
 
 #[derive(Debug, Subcommand)]

@@ -12,7 +12,7 @@ use swarm_ctl_base::text_file;
 use swarm_proto::v1::{CheckLoginRequest, RegistryAuth};
 use swarm_types::image::name::login_host;
 
-use super::image::node::first_ready;
+use swarm_ctl_container::image_node::first_ready;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The default registry is Docker Hub.\n\

@@ -6,6 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{arguments, output};
+use swarm_ctl_container::build;
 use swarm_stack::model::{Build, BuildSecret, Service};
 
 use super::bake;
@@ -14,7 +15,6 @@ use super::label;
 use super::node::Node;
 use super::project::Project;
 use super::resource::VERSION;
-use crate::command::image::build;
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct BuildArgs {

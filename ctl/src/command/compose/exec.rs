@@ -7,18 +7,18 @@ use serde_json::Value;
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_container::attach::{Start, connect};
+use swarm_ctl_container::cp::Cp;
+use swarm_ctl_container::detach_keys::DetachKeys;
+use swarm_ctl_container::exec::{Exec, exec, variables};
+use swarm_ctl_container::subject::Subject;
+use swarm_ctl_container::terminal;
 
 use super::down;
 use super::node::Node;
 use super::plan::Found;
 use super::project::Project;
 use crate::command::docker;
-use crate::container::attach::{Start, connect};
-use crate::container::cp::Cp;
-use crate::container::detach_keys::DetachKeys;
-use crate::container::exec::{Exec, exec, variables};
-use crate::container::subject::Subject;
-use crate::container::{self, terminal};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose exec db psql -U postgres")]
@@ -79,7 +79,7 @@ pub(crate) struct AttachArgs {
 #[command(after_help = "The contents of volumes are not included.")]
 pub(crate) struct CommitArgs {
     #[command(flatten)]
-    flags: container::commit::CommitFlags,
+    flags: swarm_ctl_container::commit::CommitFlags,
     /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
@@ -186,14 +186,14 @@ pub(super) async fn attach(args: AttachArgs, node: &Node<'_>) -> Outcome {
 pub(super) async fn commit(args: CommitArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
     let subject = Subject::Container(node.api, &found.id);
-    let id = container::commit::commit(&subject, &args.name, args.flags).await?;
+    let id = swarm_ctl_container::commit::commit(&subject, &args.name, args.flags).await?;
     node.event("Container", &found.name, &format!("Committed as {id}"));
     Ok(())
 }
 
 pub(super) async fn export(args: ExportArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
-    container::export::export(node.api, &found.id, args.output.as_deref().map(Path::new)).await
+    swarm_ctl_container::export::export(node.api, &found.id, args.output.as_deref().map(Path::new)).await
 }
 
 pub(super) async fn cp(args: CpArgs, node: &Node<'_>) -> Outcome {
@@ -210,7 +210,7 @@ pub(super) async fn cp(args: CpArgs, node: &Node<'_>) -> Outcome {
     for to in to {
         let copy =
             Cp { follows_link: args.follow_link, is_owned_by_user: args.archive, ..Cp::new(&from[0], &to)? };
-        container::cp::cp(&Subject::Container(node.api, copy.container), &copy).await?;
+        swarm_ctl_container::cp::cp(&Subject::Container(node.api, copy.container), &copy).await?;
     }
     Ok(())
 }
@@ -231,7 +231,8 @@ fn places(found: &[Found], place: &str, index: u64) -> Outcome<Vec<String>> {
 
 pub(super) async fn port(args: PortArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
-    container::port::port(node.api, &found.id, Some(format!("{}/{}", args.port, args.protocol))).await
+    swarm_ctl_container::port::port(node.api, &found.id, Some(format!("{}/{}", args.port, args.protocol)))
+        .await
 }
 
 /// Prints the processes of services.

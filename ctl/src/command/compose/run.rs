@@ -7,6 +7,9 @@ use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::stack_source::Machine;
+use swarm_ctl_container::attach::{Start, connect};
+use swarm_ctl_container::detach_keys::DetachKeys;
+use swarm_ctl_container::terminal;
 use swarm_ctl_flags::publish::Published;
 use swarm_ctl_flags::publish_source;
 use swarm_ctl_flags::standalone::network::bindings;
@@ -22,9 +25,6 @@ use super::project::Project;
 use super::resource;
 use super::start;
 use super::up::MakeFlags;
-use crate::container::attach::{Start, connect};
-use crate::container::detach_keys::DetachKeys;
-use crate::container::terminal;
 
 /// Label with the part of a name in which the containers of `run` differ.
 const SLUG: &str = "com.docker.compose.slug";

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_container::build::ignore_text;
 use swarm_stack::model::Service;
 use tokio::sync::watch;
 
@@ -21,7 +22,6 @@ use super::plan::Replace;
 use super::project::Project;
 use super::start;
 use super::up::MakeFlags;
-use crate::command::image::build::ignore_text;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Rules are defined in each service's `develop.watch`. Example:\n\

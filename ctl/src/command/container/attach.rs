@@ -5,12 +5,12 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Outcome, exit_with};
 use swarm_ctl_base::output;
+use swarm_ctl_container::logs::Lines;
+use swarm_ctl_container::task;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{LogOptions, LogsRequest};
 
 use super::wait;
-use crate::container::logs::Lines;
-use crate::container::task;
 
 /// Time for the last log lines to arrive after the task has ended.
 const LAST_LINES: Duration = Duration::from_millis(500);

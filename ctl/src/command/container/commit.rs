@@ -4,9 +4,9 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 
-use crate::container::commit::{CommitFlags, commit};
-use crate::container::subject::Subject;
-use crate::container::task;
+use swarm_ctl_container::commit::{CommitFlags, commit};
+use swarm_ctl_container::subject::Subject;
+use swarm_ctl_container::task;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -3,8 +3,8 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 
-use crate::container::cp::{Cp, cp};
-use crate::container::subject::Subject;
+use swarm_ctl_container::cp::{Cp, cp};
+use swarm_ctl_container::subject::Subject;
 
 #[derive(Debug, clap::Args)]
 #[command(

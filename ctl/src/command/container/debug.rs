@@ -4,9 +4,9 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 
-use crate::container::exec::{Exec, exec};
-use crate::container::subject::Subject;
-use crate::container::terminal;
+use swarm_ctl_container::exec::{Exec, exec};
+use swarm_ctl_container::subject::Subject;
+use swarm_ctl_container::terminal;
 
 #[derive(Debug, clap::Args)]
 #[command(

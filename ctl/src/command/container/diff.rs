@@ -3,8 +3,8 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 
-use crate::container::diff::diff;
-use crate::container::subject::Subject;
+use swarm_ctl_container::diff::diff;
+use swarm_ctl_container::subject::Subject;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A: added, C: changed, D: deleted. Changes in volumes are not listed.")]

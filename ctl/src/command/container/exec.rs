@@ -3,9 +3,9 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 
-use crate::container::exec::exec;
-use crate::container::exec::flags::ExecFlags;
-use crate::container::subject::Subject;
+use swarm_ctl_container::exec::exec;
+use swarm_ctl_container::exec::flags::ExecFlags;
+use swarm_ctl_container::subject::Subject;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  swarmctl exec -it web.3 sh\n  swarmctl exec web -- cat /etc/hosts")]

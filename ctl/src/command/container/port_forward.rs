@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-use crate::container::task::{self, RunningTask};
+use swarm_ctl_container::task::{self, RunningTask};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,7 +8,7 @@ use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::{ListProcessesRequest, Process};
 use swarm_types::time::Timestamp;
 
-use crate::container::task;
+use swarm_ctl_container::task;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -11,7 +11,7 @@ use swarm_proto::v1::watch_message::Message;
 use swarm_proto::v1::{WatchRequest, object};
 use swarm_types::task::Task;
 
-use crate::container::task;
+use swarm_ctl_container::task;
 
 /// Polling interval for a task of a worker.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);

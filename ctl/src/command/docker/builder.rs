@@ -7,10 +7,10 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_container::build;
 use swarm_ctl_flags::size;
 
 use super::state::reclaimed;
-use crate::command::image::build;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BuilderCommand {

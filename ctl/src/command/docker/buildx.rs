@@ -11,6 +11,7 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::build;
 
 use swarm_types::image::name::with_default_tag;
 
@@ -19,7 +20,6 @@ use crate::command::docker::builder::{self, BuilderCommand, PruneArgs};
 use crate::command::docker::image::pull::{Shown, look_up};
 use crate::command::docker::image::{push_tag, split};
 use crate::command::docker::plugin;
-use crate::command::image::build;
 
 /// Name of the only builder, as Docker names the one of the daemon.
 const NAME: &str = "default";

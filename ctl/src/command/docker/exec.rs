@@ -3,9 +3,9 @@
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::Outcome;
 
-use crate::container::exec::exec;
-use crate::container::exec::flags::ExecFlags;
-use crate::container::subject::Subject;
+use swarm_ctl_container::exec::exec;
+use swarm_ctl_container::exec::flags::ExecFlags;
+use swarm_ctl_container::subject::Subject;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container exec -it cache sh")]

@@ -17,13 +17,13 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::build;
 use swarm_gateway_model::platform::{fits, to_json};
 use swarm_types::image::name::{ImageName, without_digest};
 use swarm_types::time::Timestamp;
 
 use super::inspect;
 use super::state::reclaimed;
-use crate::command::image::build;
 
 /// Commands about images without a word before them.
 #[derive(Debug, Subcommand)]

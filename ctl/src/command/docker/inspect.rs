@@ -154,7 +154,7 @@ async fn first(api: &DockerApi, kinds: &[Kind], name: &str, has_size: bool) -> O
 }
 
 pub(crate) async fn port(args: PortArgs, api: &DockerApi) -> Outcome {
-    crate::container::port::port(api, &args.container, args.port).await
+    swarm_ctl_container::port::port(api, &args.container, args.port).await
 }
 
 pub(crate) async fn top(args: TopArgs, api: &DockerApi) -> Outcome {

@@ -8,7 +8,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_flags::since;
 
-use crate::container::subject::task_instead;
+use swarm_ctl_container::subject::task_instead;
 
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]

@@ -3,12 +3,12 @@
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_container::attach::{FAILED, Program, Start, start};
+use swarm_ctl_container::detach_keys::DetachKeys;
+use swarm_ctl_container::terminal;
 use swarm_ctl_flags::standalone::Attached;
 
 use super::create::{self, CreateFlags};
-use crate::container::attach::{FAILED, Program, Start, start};
-use crate::container::detach_keys::DetachKeys;
-use crate::container::terminal;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,8 +4,8 @@ use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
 
-use crate::container::attach::{Start, connect, start};
-use crate::container::detach_keys::DetachKeys;
+use swarm_ctl_container::attach::{Start, connect, start};
+use swarm_ctl_container::detach_keys::DetachKeys;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl start -ai tool")]

@@ -10,7 +10,7 @@ use swarm_types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::node::{Nodes, with_image};
+use swarm_ctl_container::image_node::{Nodes, with_image};
 
 /// Maximum length of a step's text in the table.
 const STEP: usize = 45;

@@ -6,7 +6,7 @@ use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_gateway_model::image::{self, Known};
 use swarm_types::time::Timestamp;
 
-use super::node::{Nodes, with_image};
+use swarm_ctl_container::image_node::{Nodes, with_image};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -9,13 +9,14 @@ use futures::StreamExt;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::image_archive;
+use swarm_ctl_container::image_node::Nodes;
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{LoadImageHeader, LoadImageRequest};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::ReaderStream;
 
-use super::node::Nodes;
-use super::{archive, report};
+use super::report;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: docker save demo:1 | swarmctl image load")]
@@ -67,9 +68,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         }
     };
     let mut start = Vec::new();
-    let read = (&mut reader).take(archive::START as u64).read_to_end(&mut start).await;
+    let read = (&mut reader).take(image_archive::START as u64).read_to_end(&mut start).await;
     read.map_err(|e| Failure::io(format!("read {name}"), &e))?;
-    if let Some(why) = archive::refuse(&name, &start) {
+    if let Some(why) = image_archive::refuse(&name, &start) {
         return Err(Failure::Refused(why));
     }
     let reader = std::io::Cursor::new(start).chain(reader);

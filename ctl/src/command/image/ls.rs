@@ -17,7 +17,7 @@ use swarm_types::image::name::{ImageName, digest_in};
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
 
-use super::node::Nodes;
+use swarm_ctl_container::image_node::Nodes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "On a worker, or outside a swarm, this lists the local images.")]

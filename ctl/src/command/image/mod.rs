@@ -1,12 +1,9 @@
 //! The commands of `swarmctl image` that act on the images of all nodes.
 
-mod archive;
-pub(crate) mod build;
 pub(crate) mod history;
 pub(crate) mod inspect;
 pub(crate) mod load;
 pub(crate) mod ls;
-pub(crate) mod node;
 pub(crate) mod prune;
 pub(crate) mod pull;
 pub(crate) mod push;

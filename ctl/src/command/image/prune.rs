@@ -7,11 +7,11 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::image_node::{Nodes, chosen};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{PRUNE, prune};
 use swarm_proto::v1::PruneImagesRequest;
 
-use super::node::{Nodes, chosen};
 use crate::command::service;
 
 #[derive(Debug, clap::Args)]

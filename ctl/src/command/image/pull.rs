@@ -3,9 +3,9 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::text_file;
+use swarm_ctl_container::image_node::Nodes;
 use swarm_proto::v1::{PullImageRequest, RegistryAuth};
 
-use super::node::Nodes;
 use super::report;
 
 #[derive(Debug, clap::Args)]

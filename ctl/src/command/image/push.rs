@@ -6,7 +6,7 @@ use swarm_ctl_base::output;
 use swarm_ctl_base::registry;
 use swarm_proto::v1::PushImageRequest;
 
-use super::node::{Nodes, with_image};
+use swarm_ctl_container::image_node::{Nodes, with_image};
 
 #[derive(Debug, clap::Args)]
 #[command(

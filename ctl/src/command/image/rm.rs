@@ -2,9 +2,9 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_container::image_node::Nodes;
 use swarm_proto::v1::RemoveImageRequest;
 
-use super::node::Nodes;
 use super::report;
 
 #[derive(Debug, clap::Args)]

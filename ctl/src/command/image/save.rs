@@ -8,7 +8,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_proto::v1::SaveImagesRequest;
 
-use super::node::{Nodes, with_image};
+use swarm_ctl_container::image_node::{Nodes, with_image};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl image save demo:1 | gzip > demo.tar.gz\n\

@@ -6,7 +6,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_proto::v1::{GetImageRequest, TagImageRequest};
 
-use super::node::{Nodes, Ready, chosen, is_missing, skipped};
+use swarm_ctl_container::image_node::{Nodes, Ready, chosen, is_missing, skipped};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

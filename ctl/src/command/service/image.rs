@@ -84,7 +84,7 @@ async fn images_of_nodes(client: &Client) -> Vec<NodeImages> {
 }
 
 async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, Status> {
-    let nodes = crate::command::image::node::default_builder(client).await.into_iter().collect();
+    let nodes = swarm_ctl_container::image_node::default_builder(client).await.into_iter().collect();
     let auth = swarm_ctl_base::registry::login_for(image);
     let request = PullImageRequest { image: image.to_owned(), nodes, auth, only_look: true };
     let mut stream = client.control().pull_image(request).await?.into_inner();

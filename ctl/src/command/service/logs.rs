@@ -15,7 +15,7 @@ use swarm_types::task::Task;
 use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
 
-use crate::container::logs::Lines;
+use swarm_ctl_container::logs::Lines;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_container::cp::upload_each;
+use swarm_ctl_container::exec::{Exec, exec, variables};
+use swarm_ctl_container::subject::Subject;
 use swarm_stack::model::Hook;
 
 use super::Watcher;
@@ -16,9 +19,6 @@ use crate::command::compose::plan::{Found, Replace};
 use crate::command::compose::project::{Project, uses};
 use crate::command::compose::state::{self, RestartArgs};
 use crate::command::compose::{image, label, node, start};
-use crate::container::cp::upload_each;
-use crate::container::exec::{Exec, exec, variables};
-use crate::container::subject::Subject;
 
 impl Watcher<'_> {
     async fn run_hook(&self, id: &str, hook: &Hook) -> Outcome {

@@ -27,26 +27,26 @@ const SIGNALS: [(&str, SignalKind); 6] = [
 ];
 
 /// A connected program.
-pub(super) struct Session<'a> {
-    pub(super) api: &'a DockerApi,
-    pub(super) connection: docker_api::Raw,
+pub(crate) struct Session<'a> {
+    pub(crate) api: &'a DockerApi,
+    pub(crate) connection: docker_api::Raw,
     /// `containers` or `exec`, and the program's id there.
-    pub(super) program: (&'static str, &'a str),
-    pub(super) has_terminal: bool,
+    pub(crate) program: (&'static str, &'a str),
+    pub(crate) has_terminal: bool,
     /// Sends standard input to the program.
-    pub(super) is_interactive: bool,
-    pub(super) signals: Signals,
-    pub(super) detach_keys: DetachKeys,
+    pub(crate) is_interactive: bool,
+    pub(crate) signals: Signals,
+    pub(crate) detach_keys: DetachKeys,
 }
 
 /// Signals of this process that are passed on to a program.
 #[derive(Default)]
-pub(super) struct Signals(Vec<(&'static str, Signal)>);
+pub(crate) struct Signals(Vec<(&'static str, Signal)>);
 
 impl Signals {
     /// Catches the signals from now on. Called before the program starts: a signal that comes as soon as the program
     /// prints something would otherwise end this process alone.
-    pub(super) fn catch() -> Outcome<Signals> {
+    pub(crate) fn catch() -> Outcome<Signals> {
         let caught = SIGNALS.iter().map(|(name, kind)| Ok((*name, listen(*kind)?)));
         caught.collect::<Outcome<_>>().map(Signals)
     }
@@ -67,7 +67,7 @@ impl Signals {
 
 /// Reason why a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(crate) enum End {
     /// The program closed its output.
     Output,
     /// The user disconnected with the key sequence. The program goes on.
@@ -76,7 +76,7 @@ pub(super) enum End {
 
 impl Session<'_> {
     /// Transfers input and output until the program closes its output, or the user disconnects.
-    pub(super) async fn run(self) -> Outcome<End> {
+    pub(crate) async fn run(self) -> Outcome<End> {
         let Session { api, connection, program, has_terminal, is_interactive, signals, detach_keys } = self;
         let raw = (has_terminal && is_interactive).then(Raw::new).transpose()?;
         let is_leaving = Cell::new(false);

@@ -1,6 +1,6 @@
 //! Runs a program in a container, connected to this process's input and output.
 
-pub(crate) mod flags;
+pub mod flags;
 mod stream;
 
 use serde_json::json;
@@ -17,21 +17,21 @@ use super::terminal;
 
 /// A program, and options for its input and output.
 #[derive(Debug, Default)]
-pub(crate) struct Exec {
-    pub(crate) command: Vec<String>,
+pub struct Exec {
+    pub command: Vec<String>,
     /// Variables, as [`variables`] returns them.
-    pub(crate) env: Vec<String>,
-    pub(crate) user: String,
-    pub(crate) dir: String,
-    pub(crate) is_privileged: bool,
+    pub env: Vec<String>,
+    pub user: String,
+    pub dir: String,
+    pub is_privileged: bool,
     /// Sends standard input to the program.
-    pub(crate) is_interactive: bool,
-    pub(crate) has_terminal: bool,
+    pub is_interactive: bool,
+    pub has_terminal: bool,
     /// Starts the program in the background.
-    pub(crate) is_detached: bool,
-    pub(crate) detach_keys: DetachKeys,
+    pub is_detached: bool,
+    pub detach_keys: DetachKeys,
     /// Image that contains the program, if that is not the container's. Only for tasks.
-    pub(crate) image: String,
+    pub image: String,
 }
 
 impl Exec {
@@ -41,14 +41,14 @@ impl Exec {
 }
 
 /// Returns the variables of these files, and then `pairs`. A name alone has the value of this process.
-pub(crate) fn variables(files: &[String], pairs: &[String]) -> Outcome<Vec<String>> {
+pub fn variables(files: &[String], pairs: &[String]) -> Outcome<Vec<String>> {
     let read = |path: &String| Ok::<_, Failure>((path.clone(), text_file::read(path.as_ref())?));
     let files = files.iter().map(read).collect::<Outcome<Vec<_>>>()?;
     env::merge(&files, pairs, &|name: &str| std::env::var(name).ok()).map_err(Failure::Usage)
 }
 
 /// Runs a program. Returns its exit code as an error unless that is 0.
-pub(crate) async fn exec(subject: &Subject<'_>, exec: Exec) -> Outcome {
+pub async fn exec(subject: &Subject<'_>, exec: Exec) -> Outcome {
     terminal::check(exec.has_terminal, exec.has_input())?;
     match subject {
         Subject::Task(client, task) => exit_with(Box::pin(stream::run(client, task, exec)).await?),

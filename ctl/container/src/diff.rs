@@ -8,7 +8,7 @@ use swarm_proto::v1::ListChangedFilesRequest;
 use super::subject::Subject;
 
 /// Prints a line for each file.
-pub(crate) async fn diff(subject: &Subject<'_>) -> Outcome {
+pub async fn diff(subject: &Subject<'_>) -> Outcome {
     match subject {
         Subject::Task(client, task) => {
             let request = ListChangedFilesRequest { task_id: task.id.clone() };

@@ -15,7 +15,7 @@ use swarm_proto::v1::{BuildHeader, BuildImageRequest};
 use swarm_types::container::{HOST_GATEWAY, HostName};
 
 use self::context::Context;
-pub(crate) use self::context::ignore_text;
+pub use self::context::ignore_text;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_name;
 use swarm_ctl_base::endpoint::Target;
@@ -26,7 +26,7 @@ use swarm_ctl_flags::host;
 use swarm_ctl_flags::trust::TrustFlag;
 
 use self::progress::{Mode, Progress};
-use super::node::{Nodes, builder};
+use crate::image_node::{Nodes, builder};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -38,7 +38,7 @@ use super::node::{Nodes, builder};
              \x20 swarmctl image build -t shop:test --target test --build-arg VERSION=1.2 .\n\
              \x20 swarmctl image build -t tiny:1 - < Dockerfile"
 )]
-pub(crate) struct Args {
+pub struct Args {
     /// Name for the image; may be repeated
     #[arg(short, long = "tag", value_name = "NAME[:TAG]")]
     tags: Vec<String>,
@@ -101,20 +101,20 @@ pub(crate) struct Args {
     context: String,
     /// True if the image is for another command, so that neither its id nor a next step is printed.
     #[arg(skip)]
-    pub(crate) is_part: bool,
+    pub is_part: bool,
     /// Content of more secrets, by their ids.
     #[arg(skip)]
-    pub(crate) secret_contents: BTreeMap<String, bytes::Bytes>,
+    pub secret_contents: BTreeMap<String, bytes::Bytes>,
 }
 
 impl Args {
     /// Returns the names that the image gets.
-    pub(crate) fn tags(&self) -> &[String] {
+    pub fn tags(&self) -> &[String] {
         &self.tags
     }
 }
 
-pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
+pub async fn run(args: Args, client: &Client) -> Outcome {
     let context = Context::open(&args.context, args.file.as_deref())?;
     let node = builder(client, &args.nodes).await?;
     let node = node.ok_or_else(|| Failure::Refused("no node is available to run the build".into()))?;
@@ -122,7 +122,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 }
 
 /// Builds on the called node, in a cluster or without one.
-pub(crate) async fn run_here(args: Args, target: &Target) -> Outcome {
+pub async fn run_here(args: Args, target: &Target) -> Outcome {
     let context = Context::open(&args.context, args.file.as_deref())?;
     let client = Client::to(target).await?;
     if !args.nodes.is_only_self() {

@@ -8,17 +8,17 @@ use swarm_ctl_base::error::{Failure, Outcome};
 const MOST_INTERRUPTS: u32 = 2;
 
 /// Catches a signal from now on.
-pub(super) fn listen(kind: SignalKind) -> Outcome<Signal> {
+pub(crate) fn listen(kind: SignalKind) -> Outcome<Signal> {
     signal(kind).map_err(|e| Failure::io("listen for signals", &e))
 }
 
 /// Counts interrupts, so that Ctrl-C ends the command even if the program ignores it.
 #[derive(Default)]
-pub(super) struct Interrupts(u32);
+pub(crate) struct Interrupts(u32);
 
 impl Interrupts {
     /// Counts one more. Returns the exit code of an interrupted process after too many.
-    pub(super) fn count(&mut self) -> Outcome {
+    pub(crate) fn count(&mut self) -> Outcome {
         self.0 += 1;
         if self.0 > MOST_INTERRUPTS { Err(Failure::Exit(130)) } else { Ok(()) }
     }

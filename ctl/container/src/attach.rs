@@ -11,12 +11,12 @@ use super::session::{End, Session, Signals};
 use super::terminal;
 
 /// Exit codes for a container that could not be started.
-pub(crate) const FAILED: u8 = 125;
-pub(super) const NOT_EXECUTABLE: u8 = 126;
+pub const FAILED: u8 = 125;
+pub(crate) const NOT_EXECUTABLE: u8 = 126;
 const NO_PROGRAM: u8 = 127;
 
 /// Connects to the program of a container that exists. Returns its exit code as an error unless that is 0.
-pub(crate) async fn connect(
+pub async fn connect(
     api: &DockerApi,
     container: &str,
     has_input: bool,
@@ -44,17 +44,17 @@ pub(crate) async fn connect(
 }
 
 /// A container that is started while this process is connected to it.
-pub(crate) struct Program<'a> {
-    pub(crate) id: &'a str,
-    pub(crate) has_terminal: bool,
+pub struct Program<'a> {
+    pub id: &'a str,
+    pub has_terminal: bool,
     /// True if the container is removed when it ends.
-    pub(crate) is_removed: bool,
-    pub(crate) attached: Attached,
-    pub(crate) has_signals: bool,
+    pub is_removed: bool,
+    pub attached: Attached,
+    pub has_signals: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Start {
+pub enum Start {
     /// The container was just created.
     New,
     /// The container exists, and runs perhaps.
@@ -65,7 +65,7 @@ pub(crate) enum Start {
 
 impl Program<'_> {
     /// Connects to the container, starts it, and waits for its end. Returns its exit code as an error unless that is 0.
-    pub(crate) async fn run(self, api: &DockerApi, keys: DetachKeys, start: Start) -> Outcome {
+    pub async fn run(self, api: &DockerApi, keys: DetachKeys, start: Start) -> Outcome {
         let route = Route::new(&["containers", self.id, "attach"])
             .with("stream", 1)
             .when("stdin", self.attached.stdin)
@@ -113,7 +113,7 @@ impl Program<'_> {
 }
 
 /// Starts a container. The exit code of an error shows the reason to scripts.
-pub(crate) async fn start(api: &DockerApi, id: &str) -> Outcome {
+pub async fn start(api: &DockerApi, id: &str) -> Outcome {
     let started = api.post(Route::new(&["containers", id, "start"]), &Value::Null).await;
     started.map(drop).map_err(|failure| {
         let code = code_of(&failure.to_string());
@@ -122,7 +122,7 @@ pub(crate) async fn start(api: &DockerApi, id: &str) -> Outcome {
 }
 
 /// Returns the exit code for an error, by the same words as Docker's client.
-pub(super) fn code_of(text: &str) -> u8 {
+pub(crate) fn code_of(text: &str) -> u8 {
     let has = |words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
     if has(&["executable file not found", "no such file or directory"]) {
         NO_PROGRAM

@@ -10,7 +10,7 @@ use super::task;
 
 /// Settings of an image that is made from a container.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CommitFlags {
+pub struct CommitFlags {
     /// Author of the image, e.g. "Ada Lovelace <ada@example.com>"
     #[arg(short, long, default_value = "", hide_default_value = true)]
     author: String,
@@ -29,7 +29,7 @@ pub(crate) struct CommitFlags {
 }
 
 /// Creates the image on the container's node, and returns its id. `name` may be empty.
-pub(crate) async fn commit(subject: &Subject<'_>, name: &str, flags: CommitFlags) -> Outcome<String> {
+pub async fn commit(subject: &Subject<'_>, name: &str, flags: CommitFlags) -> Outcome<String> {
     let pauses = flags.pause && !flags.no_pause;
     match subject {
         Subject::Task(client, running) => {

@@ -13,17 +13,17 @@ use swarm_ctl_base::output;
 
 /// A task that has a container on a node.
 #[derive(Debug, Clone)]
-pub(crate) struct RunningTask {
-    pub(crate) id: String,
+pub struct RunningTask {
+    pub id: String,
     /// `web.3`, or `web.NODE` for a global service.
-    pub(crate) name: String,
-    pub(crate) node: String,
-    pub(crate) node_name: String,
+    pub name: String,
+    pub node: String,
+    pub node_name: String,
 }
 
 /// Returns the running task with this name or id. For a service, selects one of its tasks and prints its name on
 /// standard error.
-pub(crate) async fn running(client: &Client, reference: &str) -> Outcome<RunningTask> {
+pub async fn running(client: &Client, reference: &str) -> Outcome<RunningTask> {
     let (Tasks { tasks, node_names: names }, is_service) = match client.tasks(Some(reference)).await {
         Ok(found) => (found, true),
         Err(Failure::NotFound(_)) => (client.tasks(None).await?, false),
@@ -106,7 +106,7 @@ async fn none_runs(client: &Client, reference: &str, is_service: bool) -> Failur
 }
 
 /// Returns a task in any state.
-pub(crate) async fn get(client: &Client, reference: &str) -> Outcome<Task> {
+pub async fn get(client: &Client, reference: &str) -> Outcome<Task> {
     if client.is_worker() {
         let mut own = client.tasks(None).await?.tasks.into_iter();
         let found = own.find(|task| task.id.as_str() == reference || task.name() == reference);

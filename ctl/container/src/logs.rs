@@ -9,7 +9,7 @@ use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::retry::{Follower, Next};
 
 /// The lines that a request selects.
-pub(crate) struct Lines<'a> {
+pub struct Lines<'a> {
     client: &'a Client,
     request: LogsRequest,
     follower: Follower<swarm_proto::v1::LogsMessage>,
@@ -18,13 +18,13 @@ pub(crate) struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    pub(crate) fn new(client: &'a Client, request: LogsRequest) -> Lines<'a> {
+    pub fn new(client: &'a Client, request: LogsRequest) -> Lines<'a> {
         let began_ms = swarm_ctl_base::system::now().0;
         Lines { client, request, follower: Follower::new(), cursor: LogCursor::default(), began_ms }
     }
 
     /// Returns the next line or warning, or `None` at the end of the logs.
-    pub(crate) async fn next(&mut self) -> Outcome<Option<Message>> {
+    pub async fn next(&mut self) -> Outcome<Option<Message>> {
         loop {
             let (client, request) = (self.client, &self.request);
             let next =

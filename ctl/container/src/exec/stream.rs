@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::Exec;
-use crate::container::detach_keys::DetachKeys;
-use crate::container::signal::{Interrupts, listen};
-use crate::container::task::RunningTask;
-use crate::container::terminal::{self, Raw};
+use crate::detach_keys::DetachKeys;
+use crate::signal::{Interrupts, listen};
+use crate::task::RunningTask;
+use crate::terminal::{self, Raw};
 
 /// Maximum number of messages that wait for the network. While a program reads slowly, this process reads no further
 /// input.

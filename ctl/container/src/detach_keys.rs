@@ -2,16 +2,16 @@
 
 /// Searches the typed bytes for the key sequence.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DetachKeys {
+pub struct DetachKeys {
     /// The sequence as Docker's API reads it.
-    pub(super) text: String,
+    pub(crate) text: String,
     keys: Vec<u8>,
     typed: usize,
 }
 
 impl DetachKeys {
     /// Parses `ctrl-p,ctrl-q`, or characters such as `a,b`. An empty text disables the keys.
-    pub(crate) fn parse(text: &str) -> Result<DetachKeys, String> {
+    pub fn parse(text: &str) -> Result<DetachKeys, String> {
         let key = |name: &str| match name.as_bytes() {
             [key] => Ok(*key),
             [b'c' | b'C', b't' | b'T', b'r' | b'R', b'l' | b'L', b'-', key @ (b'@'..=b'_' | b'a'..=b'z')] => {
@@ -26,7 +26,7 @@ impl DetachKeys {
     }
 
     /// Returns Docker's default, `ctrl-p,ctrl-q`.
-    pub(crate) fn standard() -> DetachKeys {
+    pub fn standard() -> DetachKeys {
         DetachKeys::parse("ctrl-p,ctrl-q").expect("valid keys")
     }
 

@@ -11,7 +11,7 @@ fn route(container: &str) -> Route {
 }
 
 /// Prints all ports with their addresses on the node, or the addresses of one, given as `PORT[/PROTOCOL]`.
-pub(crate) async fn port(api: &DockerApi, container: &str, port: Option<String>) -> Outcome {
+pub async fn port(api: &DockerApi, container: &str, port: Option<String>) -> Outcome {
     let mut about = match api.get(route(container)).await {
         Ok(about) => about,
         Err(failure) => {

@@ -27,9 +27,9 @@ const FOLDER: u32 = 0o040_000;
 const GO_FOLDER: u64 = 1 << 31;
 
 /// A file in a container.
-pub(super) struct Stat {
-    pub(super) name: String,
-    pub(super) is_folder: bool,
+pub(crate) struct Stat {
+    pub(crate) name: String,
+    pub(crate) is_folder: bool,
 }
 
 fn route(container: &str, path: &str) -> Route {
@@ -41,7 +41,7 @@ fn of_task(task: &RunningTask, path: &str, follow: bool) -> ReadFilesRequest {
 }
 
 /// Returns the description of a file, or `None` if there is none. `follow`: describes the target of a symbolic link.
-pub(super) async fn stat(subject: &Subject<'_>, path: &str, follow: bool) -> Outcome<Option<Stat>> {
+pub(crate) async fn stat(subject: &Subject<'_>, path: &str, follow: bool) -> Outcome<Option<Stat>> {
     match subject {
         Subject::Task(client, task) => match stat_in_task(client, task, path, follow).await {
             Err(failure) if failure.is_missing() => Ok(None),
@@ -86,7 +86,7 @@ async fn stat_in_container(
 }
 
 /// Returns the archive of a file or folder in pieces. `name`: for its first entry, if not empty.
-pub(super) async fn read(
+pub(crate) async fn read(
     subject: &Subject<'_>,
     path: &str,
     follow: bool,
@@ -114,7 +114,7 @@ fn data(answer: Result<ReadFilesResponse, Status>) -> Option<Outcome<Bytes>> {
 }
 
 /// Unpacks an archive in a folder of the container.
-pub(super) async fn write(
+pub(crate) async fn write(
     subject: &Subject<'_>,
     folder: &str,
     owned_by_user: bool,

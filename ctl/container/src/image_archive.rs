@@ -1,11 +1,11 @@
 //! Checks the first bytes of an image archive, so that a wrong file is refused before it is sent to all nodes.
 
 /// Number of bytes that are checked.
-pub(super) const START: usize = 512;
+pub const START: usize = 512;
 
 /// Returns the reason why a file with this beginning cannot be an image archive. The nodes check the content of
 /// compressed files.
-pub(super) fn refuse(name: &str, start: &[u8]) -> Option<String> {
+pub fn refuse(name: &str, start: &[u8]) -> Option<String> {
     let packed = |with, undo| Some(format!("{name} is compressed with {with}: decompress it first ({undo})"));
     match start {
         [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => None,

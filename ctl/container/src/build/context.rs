@@ -107,7 +107,7 @@ impl Context {
             read += n;
         }
         start.truncate(read);
-        if super::super::archive::refuse("standard input", &start).is_none() {
+        if crate::image_archive::refuse("standard input", &start).is_none() {
             let file = file.map(|file| file.display().to_string()).unwrap_or_default();
             return Ok(Context { files: Files::Archive(start), dockerfile: Vec::new(), file });
         }
@@ -173,7 +173,7 @@ fn read(path: &Path) -> Outcome<Vec<u8>> {
 
 /// Returns the patterns of files that are no part of a build context: those for only this Dockerfile, or else those in
 /// `.dockerignore`.
-pub(crate) fn ignore_text(dir: &Path, dockerfile: Option<&Path>) -> Outcome<String> {
+pub fn ignore_text(dir: &Path, dockerfile: Option<&Path>) -> Outcome<String> {
     let own = dockerfile.map(ignore_of).filter(|path| path.exists());
     let path = own.unwrap_or_else(|| dir.join(".dockerignore"));
     match File::open(&path).and_then(read_whole) {

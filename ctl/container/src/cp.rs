@@ -35,24 +35,24 @@ fn place(text: &str) -> Place<'_> {
 }
 
 /// A copy into or out of a container.
-pub(crate) struct Cp<'a> {
+pub struct Cp<'a> {
     /// Name of the container, as the user wrote it.
-    pub(crate) container: &'a str,
+    pub container: &'a str,
     /// Path in the container.
-    pub(crate) path: &'a str,
+    pub path: &'a str,
     /// Path of this machine, or `None` for an archive on standard input or output.
-    pub(crate) local: Option<&'a str>,
-    pub(crate) is_upload: bool,
-    pub(crate) follows_link: bool,
+    pub local: Option<&'a str>,
+    pub is_upload: bool,
+    pub follows_link: bool,
     /// Gives uploaded files to the container's user.
-    pub(crate) is_owned_by_user: bool,
+    pub is_owned_by_user: bool,
     /// Does not print how much was copied.
-    pub(crate) is_quiet: bool,
+    pub is_quiet: bool,
 }
 
 impl<'a> Cp<'a> {
     /// Parses a source and a target, of which one is `CONTAINER:PATH`. The errors are Docker's.
-    pub(crate) fn new(from: &'a str, to: &'a str) -> Outcome<Cp<'a>> {
+    pub fn new(from: &'a str, to: &'a str) -> Outcome<Cp<'a>> {
         let (container, path, other, is_upload) = match (place(from), place(to)) {
             (Place::Container(..), Place::Container(..)) => {
                 return Err(Failure::Refused("copying between containers is not supported".into()));
@@ -68,7 +68,7 @@ impl<'a> Cp<'a> {
 }
 
 /// Copies the files.
-pub(crate) async fn cp(subject: &Subject<'_>, cp: &Cp<'_>) -> Outcome {
+pub async fn cp(subject: &Subject<'_>, cp: &Cp<'_>) -> Outcome {
     let (bytes, to) = match (cp.local, cp.is_upload) {
         (Some(to), false) => (Box::pin(download(subject, cp, to)).await?, to.to_owned()),
         (Some(from), true) => {
@@ -226,7 +226,7 @@ async fn upload(subject: &Subject<'_>, cp: &Cp<'_>, from: &str) -> Outcome<u64> 
 
 /// Copies files of this machine into a container, each to its path there, and gives them to the container's user. Makes
 /// missing folders. Files that do not exist are left out.
-pub(crate) async fn upload_each(subject: &Subject<'_>, files: Vec<(PathBuf, PathBuf)>) -> Outcome {
+pub async fn upload_each(subject: &Subject<'_>, files: Vec<(PathBuf, PathBuf)>) -> Outcome {
     let pack = move |out: Sent| {
         let files = files.iter().map(|(from, to)| (from.as_path(), to.strip_prefix("/").unwrap_or(to)));
         swarm_worker_archive::pack_each(files, out).map(|packed| packed.skipped)

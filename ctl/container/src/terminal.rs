@@ -30,12 +30,12 @@ impl Drop for Raw {
 }
 
 /// True if standard input is a terminal.
-pub(crate) fn is_there() -> bool {
+pub fn is_there() -> bool {
     std::io::stdin().is_terminal()
 }
 
 /// Refuses input that is no terminal for a program that has one, with Docker's message.
-pub(crate) fn check(has_terminal: bool, is_interactive: bool) -> Outcome {
+pub fn check(has_terminal: bool, is_interactive: bool) -> Outcome {
     match has_terminal && is_interactive && !is_there() {
         true => Err(Failure::Program(1, "the input device is not a TTY".into())),
         false => Ok(()),

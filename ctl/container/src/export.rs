@@ -11,7 +11,7 @@ use swarm_ctl_base::output;
 use super::subject::task_instead;
 
 /// Writes the archive to a file, or to standard output.
-pub(crate) async fn export(api: &DockerApi, container: &str, path: Option<&Path>) -> Outcome {
+pub async fn export(api: &DockerApi, container: &str, path: Option<&Path>) -> Outcome {
     let route = |container: &str| Route::new(&["containers", container, "export"]);
     let Err(failure) = save(api, route(container), path).await else { return Ok(()) };
     let id = task_instead(api, container, failure).await?;
@@ -19,7 +19,7 @@ pub(crate) async fn export(api: &DockerApi, container: &str, path: Option<&Path>
 }
 
 /// Writes the body of an answer to a file or standard output, but not to a terminal.
-pub(crate) async fn save(api: &DockerApi, route: Route, path: Option<&Path>) -> Outcome {
+pub async fn save(api: &DockerApi, route: Route, path: Option<&Path>) -> Outcome {
     if path.is_none() && output::is_terminal() {
         return Err(Failure::Refused(
             "refusing to write an archive to a terminal: use -o FILE, or redirect the output".into(),

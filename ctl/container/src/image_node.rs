@@ -12,7 +12,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Selects the nodes for a command.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Nodes {
+pub struct Nodes {
     /// Only this node; `self` is the connected node [default: all ready nodes]
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<String>,
@@ -20,11 +20,11 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// True if the flags select no other node than the connected one.
-    pub(crate) fn is_only_self(&self) -> bool {
+    pub fn is_only_self(&self) -> bool {
         self.nodes.iter().all(|node| node == "self")
     }
 
-    pub(super) async fn references(&self, client: &Client) -> Outcome<Vec<String>> {
+    pub async fn references(&self, client: &Client) -> Outcome<Vec<String>> {
         let mut references = Vec::new();
         for node in &self.nodes {
             references.push(client.node_reference(node).await?);
@@ -35,9 +35,9 @@ impl Nodes {
 
 /// A node that is ready.
 #[derive(Debug, Clone)]
-pub(crate) struct Ready {
-    pub(crate) id: String,
-    pub(crate) name: String,
+pub struct Ready {
+    pub id: String,
+    pub name: String,
 }
 
 /// Returns all nodes that are ready: the connected one first, then managers.
@@ -60,7 +60,7 @@ async fn all_ready(client: &Client) -> Outcome<Vec<(Node, Ready)>> {
 }
 
 /// Returns the nodes selected by flags, or else all that are ready.
-pub(crate) async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>> {
+pub async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>> {
     let all = all_ready(client).await?;
     let wanted = nodes.references(client).await?;
     if wanted.is_empty() {
@@ -76,7 +76,7 @@ pub(crate) async fn chosen(client: &Client, nodes: &Nodes) -> Outcome<Vec<Ready>
 }
 
 /// Returns the names of the nodes that [`chosen`] leaves out because they are not ready.
-pub(super) async fn skipped(client: &Client, nodes: &Nodes) -> Outcome<Vec<String>> {
+pub async fn skipped(client: &Client, nodes: &Nodes) -> Outcome<Vec<String>> {
     if !nodes.nodes.is_empty() {
         return Ok(Vec::new());
     }
@@ -94,7 +94,7 @@ pub(super) async fn skipped(client: &Client, nodes: &Nodes) -> Outcome<Vec<Strin
 
 /// Returns the node for builds: always the same one while it is ready, because it has the base images and the cache of
 /// earlier builds.
-pub(super) async fn builder(client: &Client, nodes: &Nodes) -> Outcome<Option<Ready>> {
+pub(crate) async fn builder(client: &Client, nodes: &Nodes) -> Outcome<Option<Ready>> {
     if !nodes.nodes.is_empty() {
         return Ok(chosen(client, nodes).await?.into_iter().next());
     }
@@ -105,22 +105,18 @@ pub(super) async fn builder(client: &Client, nodes: &Nodes) -> Outcome<Option<Re
 
 /// Returns the id of the default node for builds. Names of built images always refer to the newest build there, on
 /// other nodes perhaps to an older one.
-pub(crate) async fn default_builder(client: &Client) -> Option<String> {
+pub async fn default_builder(client: &Client) -> Option<String> {
     builder(client, &Nodes { nodes: Vec::new() }).await.ok().flatten().map(|node| node.id)
 }
 
 /// Returns the connected node, or another one that is ready.
-pub(crate) async fn first_ready(client: &Client) -> Outcome<Ready> {
+pub async fn first_ready(client: &Client) -> Outcome<Ready> {
     let all = all_ready(client).await?;
     all.into_iter().next().map(|(_, ready)| ready).ok_or_else(|| Failure::Refused("no node is up".into()))
 }
 
 /// Returns the first node that has an image, and its details.
-pub(super) async fn with_image(
-    client: &Client,
-    nodes: &Nodes,
-    image: &str,
-) -> Outcome<(Ready, GetImageResponse)> {
+pub async fn with_image(client: &Client, nodes: &Nodes, image: &str) -> Outcome<(Ready, GetImageResponse)> {
     let nodes = chosen(client, nodes).await?;
     let ask = |node: Ready| async move {
         let request = GetImageRequest { image: image.to_owned() };
@@ -145,6 +141,6 @@ pub(super) async fn with_image(
 }
 
 /// True if only this node lacks the image. Others may have it.
-pub(super) fn is_missing(status: &Status) -> bool {
+pub fn is_missing(status: &Status) -> bool {
     Refusal::of(status) == Some(Refusal::NoSuchImage)
 }

@@ -3,11 +3,11 @@
 use swarm_ctl_base::error::Outcome;
 
 use super::{Exec, variables};
-use crate::container::detach_keys::DetachKeys;
+use crate::detach_keys::DetachKeys;
 
 /// Flags of `exec`, for tasks and containers.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ExecFlags {
+pub struct ExecFlags {
     /// Attach standard input
     #[arg(short, long)]
     interactive: bool,
@@ -39,7 +39,7 @@ pub(crate) struct ExecFlags {
 
 impl ExecFlags {
     /// Returns the settings with a program and its arguments.
-    pub(crate) fn with(self, command: Vec<String>) -> Outcome<Exec> {
+    pub fn with(self, command: Vec<String>) -> Outcome<Exec> {
         Ok(Exec {
             command,
             env: variables(&self.env_file, &self.env)?,
