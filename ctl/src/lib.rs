@@ -2,7 +2,6 @@
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
 mod command;
-mod docker;
 mod docker_line;
 mod help;
 mod host;
@@ -77,7 +76,7 @@ fn refuse(said: &clap::Error, words: &[OsString], is_docker: bool) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if is_docker {
-        let text = docker_line::help(&said.render().to_string(), &command::docker::plugin::installed);
+        let text = docker_line::help(&said.render().to_string(), &swarm_ctl_docker::plugin::installed);
         if said.use_stderr() { output::error_bytes(text.as_bytes()) } else { output::text(&text) }
     } else if !output::message::send_text("error", said.render().to_string().trim_start_matches("error: ")) {
         // Fails if the terminal was closed.

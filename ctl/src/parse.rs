@@ -7,9 +7,9 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory, Error, FromArgMatches};
 use swarm_ctl_base::arguments::{is_host, names_a_flag, switch_value, takes_next, walk};
+use swarm_ctl_docker::missing;
 
 use crate::command::Cli;
-use crate::docker;
 
 /// Parses the command line. The last value of a repeated flag applies, and switches accept `=true` and `=false`.
 ///
@@ -66,7 +66,7 @@ fn advised(mut said: Error, command: Command, words: &[OsString]) -> Error {
         ErrorKind::UnknownArgument if names_a_flag(&said) => {
             let flag = text(ContextKind::InvalidArg);
             let path = walk(command.clone(), words).path;
-            if let Some(why) = docker::flag_of(&path, &flag).or_else(|| hint::flag(&command, &path, &flag)) {
+            if let Some(why) = missing::flag_of(&path, &flag).or_else(|| hint::flag(&command, &path, &flag)) {
                 let mut refused = Error::raw(said.kind(), format!("{why}\n"));
                 refused.insert(ContextKind::InvalidArg, ContextValue::String(flag));
                 return refused;
@@ -76,7 +76,8 @@ fn advised(mut said: Error, command: Command, words: &[OsString]) -> Error {
         ErrorKind::InvalidSubcommand => {
             let name = text(ContextKind::InvalidSubcommand);
             let path = walk(command.clone(), words).path;
-            if let Some(why) = docker::command(&path, &name).or_else(|| hint::command(&command, &path, &name))
+            if let Some(why) =
+                missing::command(&path, &name).or_else(|| hint::command(&command, &path, &name))
             {
                 return Error::raw(said.kind(), format!("{why}\n"));
             }

@@ -6,10 +6,10 @@ use clap::Subcommand;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_docker::{ContainerCommand, ContainerLong, ContainerShort, run_container, run_long, run_short};
+use swarm_ctl_docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use swarm_types::data::DataKind;
 
-use super::docker::{ContainerCommand, ContainerLong, ContainerShort, run_container, run_long, run_short};
-use super::docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use super::{compose, context, data, login, node, service, stack, swarm};
 
 /// All of Docker's commands.

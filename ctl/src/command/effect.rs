@@ -22,8 +22,8 @@ use daemon::Daemon;
 use table::{Effect, Row};
 
 /// Commands of Docker 29.5 with their flags, as `docker COMMAND --help` prints them.
-const DOCKER: &str = include_str!("../docker/flags.txt");
-const TABLE: &str = include_str!("../docker/effects.txt");
+const DOCKER: &str = include_str!("docker/flags.txt");
+const TABLE: &str = include_str!("docker/effects.txt");
 /// Answers of Docker's API by method and path, where `*` stands for any name.
 const ANSWERS: &str = include_str!("effect/answers.json");
 /// Creates the service `full`, whose settings `service update` changes.

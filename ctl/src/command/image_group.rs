@@ -6,9 +6,9 @@ use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_container::build;
+use swarm_ctl_docker::image::{ImportArgs, import};
 
 use super::image::{history, inspect, load, ls, prune, pull, push, rm, save, tag};
-use crate::command::docker::image::{ImportArgs, import};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {

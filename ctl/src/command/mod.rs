@@ -14,7 +14,6 @@ mod container;
 mod context;
 mod data;
 mod dev;
-pub(crate) mod docker;
 mod docker_group;
 mod domain;
 mod dry_run;
@@ -147,14 +146,14 @@ enum Command {
     #[command(flatten)]
     Container(container::ContainerCommand),
     #[command(flatten)]
-    OwnContainer(docker::ContainerShort),
+    OwnContainer(swarm_ctl_docker::ContainerShort),
     #[command(flatten)]
-    OwnImage(docker::image::ImageShort),
+    OwnImage(swarm_ctl_docker::image::ImageShort),
     /// Manage the containers on this node, with Docker's commands
     #[command(name = "container", subcommand)]
-    ContainerGroup(docker::ContainerCommand),
+    ContainerGroup(swarm_ctl_docker::ContainerCommand),
     /// Run Compose services as containers on this node
-    Compose(docker::plugin::Args),
+    Compose(swarm_ctl_docker::plugin::Args),
     /// Run Docker's commands, even where swarmctl has its own with that name
     #[command(subcommand)]
     Docker(docker_group::DockerCommand),
@@ -267,13 +266,13 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Volume(command) => volume::run(command, globals).await,
         Command::Container(command) => Box::pin(container::run(command, globals)).await,
         Command::OwnContainer(command) => {
-            Box::pin(docker::run_short(command, &DockerApi::new(globals)?)).await
+            Box::pin(swarm_ctl_docker::run_short(command, &DockerApi::new(globals)?)).await
         }
         Command::OwnImage(command) => {
-            Box::pin(docker::image::run_short(command, &DockerApi::new(globals)?)).await
+            Box::pin(swarm_ctl_docker::image::run_short(command, &DockerApi::new(globals)?)).await
         }
         Command::ContainerGroup(command) => {
-            Box::pin(docker::run_container(command, &DockerApi::new(globals)?)).await
+            Box::pin(swarm_ctl_docker::run_container(command, &DockerApi::new(globals)?)).await
         }
         Command::Compose(args) => Box::pin(compose::run(args, globals)).await,
         Command::Docker(command) => Box::pin(docker_group::run(command, globals)).await,

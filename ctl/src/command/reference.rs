@@ -9,11 +9,11 @@ use super::Cli;
 
 /// Commands of Docker 29.5 with their flags, as `docker COMMAND --help` prints them. In its client, `build` has more
 /// flags if the plugin buildx is there.
-const DOCKER: &str = include_str!("../docker/flags.txt");
+const DOCKER: &str = include_str!("docker/flags.txt");
 
 /// Commands of Compose 5.5 with their flags, as `docker compose COMMAND --help` prints them. The first line has those of all
 /// commands.
-const COMPOSE: &str = include_str!("../docker/compose.txt");
+const COMPOSE: &str = include_str!("docker/compose.txt");
 
 /// Returns all commands with their words, except those below `docker`, which are described elsewhere.
 fn commands(command: &Command, path: &str, found: &mut Vec<(String, Command)>) {

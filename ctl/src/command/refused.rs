@@ -2,7 +2,7 @@
 
 use clap::CommandFactory;
 
-use crate::docker::{self, COMMANDS};
+use swarm_ctl_docker::missing::{self, COMMANDS};
 
 /// Flags in `docker service create --help` and `update --help` of Docker 29.5.
 const CREATE: &str = "cap-add cap-drop config constraint container-label credential-spec detach dns dns-option dns-search \
@@ -35,7 +35,7 @@ fn every_flag_of_services_is_taken_or_refused_with_a_reason() {
         let command = service.find_subcommand(name).unwrap();
         for flag in flags.split_whitespace() {
             let taken = command.get_arguments().any(|arg| arg.get_long() == Some(flag));
-            let refused = docker::flag(&format!("--{flag}")).is_some();
+            let refused = missing::flag(&format!("--{flag}")).is_some();
             assert!(taken != refused, "service {name} --{flag}: taken {taken}, refused {refused}");
         }
     }

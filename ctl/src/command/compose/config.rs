@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_docker::image::pull::look_up;
 use swarm_stack::model::{self, Service};
 use swarm_stack::{Unresolved, Variable};
 use swarm_types::image::name::with_default_tag;
@@ -13,7 +14,6 @@ use super::body;
 use super::mount;
 use super::node::Node;
 use super::project::{FileFlags, Project};
-use crate::command::docker::image::pull::look_up;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose config --quiet && echo valid")]

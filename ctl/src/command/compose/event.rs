@@ -3,12 +3,12 @@
 use serde_json::{Map, Value, json};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_docker::system::{EventTimes, read_events};
 use swarm_types::time::Timestamp;
 
 use super::follow::{INTERRUPTED, Signals};
 use super::label;
 use super::node::Node;
-use crate::command::docker::system::{EventTimes, read_events};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose events --since 10m web")]

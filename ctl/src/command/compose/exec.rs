@@ -18,7 +18,6 @@ use super::down;
 use super::node::Node;
 use super::plan::Found;
 use super::project::Project;
-use crate::command::docker;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose exec db psql -U postgres")]
@@ -144,7 +143,7 @@ pub(crate) struct PortArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatsArgs {
     #[command(flatten)]
-    flags: docker::stats::Flags,
+    flags: swarm_ctl_docker::stats::Flags,
     #[arg(value_name = "SERVICE")]
     pub(super) services: Vec<String>,
 }
@@ -269,7 +268,8 @@ pub(super) async fn stats(args: StatsArgs, node: &Node<'_>) -> Outcome {
         true => node.chosen(&args.services).await?.into_iter().map(|one| one.id).collect(),
         false => running(&args.services, node).await?,
     };
-    docker::stats::run(docker::stats::Args { flags: args.flags, containers }, node.api).await
+    swarm_ctl_docker::stats::run(swarm_ctl_docker::stats::Args { flags: args.flags, containers }, node.api)
+        .await
 }
 
 /// Waits until services have ended, and prints their exit codes. The first one that is not 0 becomes that of the command.

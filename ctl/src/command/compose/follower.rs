@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde_json::Value;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_ctl_docker::logs;
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::follow::short_name;
 use super::logs::{Printer, print};
 use super::node::Node;
 use super::plan::Found;
-use crate::command::docker::logs;
 
 /// Time between two looks at a container that restarts.
 const INTERVAL: Duration = Duration::from_millis(250);

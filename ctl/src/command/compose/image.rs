@@ -7,6 +7,8 @@ use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_docker::image::pull::{Shown, pull};
+use swarm_ctl_docker::image::{Push, push_image};
 use swarm_ctl_flags::since;
 use swarm_stack::model::PullPolicy;
 use swarm_types::time::Timestamp;
@@ -15,8 +17,6 @@ use super::build::{BuildArgs, build_one};
 use super::label;
 use super::node::Node;
 use super::project::Project;
-use crate::command::docker::image::pull::{Shown, pull};
-use crate::command::docker::image::{Push, push_image};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PullArgs {
@@ -205,7 +205,7 @@ pub(super) async fn list(format: &Format, services: &[String], node: &Node<'_>) 
         let id = container["ImageID"].as_str().unwrap_or_default();
         let about = node.api.get(Route::new(&["images", id, "json"])).await.unwrap_or_default();
         let name = container["Image"].as_str().unwrap_or_default();
-        let (repository, tag) = crate::command::docker::image::split(name);
+        let (repository, tag) = swarm_ctl_docker::image::split(name);
         let name = container["Names"][0].as_str().unwrap_or_default().trim_start_matches('/').to_owned();
         let part = |field: &str| about[field].as_str().unwrap_or_default();
         let platform = format!("{}/{}", part("Os"), part("Architecture"));

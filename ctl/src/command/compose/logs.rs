@@ -3,10 +3,10 @@
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_ctl_docker::logs::{LineFlags, read};
 
 use super::node::{self, Node};
 use super::plan::Found;
-use crate::command::docker::logs::{LineFlags, read};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose logs -f --tail 20 web")]

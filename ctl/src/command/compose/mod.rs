@@ -43,10 +43,10 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::Format;
 use swarm_ctl_base::stack_source::Machine;
 use swarm_ctl_base::{arguments, docker_name, output};
+use swarm_ctl_docker::plugin;
 
 use self::node::Node;
 use self::project::FileFlags;
-use super::docker::plugin;
 
 /// Commands of Compose that only Docker's plugin has.
 const PLUGIN_ONLY: [&str; 4] = ["alpha", "bridge", "publish", "viz"];

@@ -7,11 +7,11 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_docker::ps::fields;
 
 use super::label;
 use super::node::Node;
 use super::project::Project;
-use crate::command::docker::ps::fields;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

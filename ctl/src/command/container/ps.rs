@@ -19,7 +19,6 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use crate::command::docker;
 use known::Known;
 
 #[derive(Debug, Default, clap::Args)]
@@ -79,7 +78,7 @@ const CREATED: usize = 3;
 
 /// Returns the row of a container that a user started on the called node.
 fn container_row(container: &Value, node: &str, is_whole: bool, now: Timestamp) -> Row {
-    let mut fields = docker::ps::fields(container, is_whole, now);
+    let mut fields = swarm_ctl_docker::ps::fields(container, is_whole, now);
     fields.insert("Node".into(), node.into());
     let value = |column: &Column| fields.get(column.field).cloned().unwrap_or_default();
     Row { shown: None, values: COLUMNS.iter().map(value).collect() }

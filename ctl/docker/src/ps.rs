@@ -12,7 +12,7 @@ use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "On a manager, this includes task containers on all nodes.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Also list stopped containers
     #[arg(short, long)]
     pub(crate) all: bool,
@@ -73,7 +73,7 @@ const WITH_SIZE: &[Column] = &[
     Column { field: "Size", header: "SIZE" },
 ];
 
-pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
+pub async fn run(args: Args, api: &DockerApi) -> Outcome {
     let last = if args.latest { Some(1) } else { args.last.filter(|last| *last > 0) };
     // The node measures the sizes only if they are shown.
     let format = args.format.format.as_deref().unwrap_or_default();
@@ -98,7 +98,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
 }
 
 /// Returns a container's values by the names of their columns.
-pub(crate) fn fields(container: &Value, is_whole: bool, now: Timestamp) -> Map<String, Value> {
+pub fn fields(container: &Value, is_whole: bool, now: Timestamp) -> Map<String, Value> {
     let names = COLUMNS.iter().map(|column| column.field.to_owned());
     names.zip(row(container, is_whole, now).values).collect()
 }
@@ -157,7 +157,7 @@ fn row(container: &Value, is_whole: bool, now: Timestamp) -> Row {
 }
 
 /// Returns ports as Docker shows them: `0.0.0.0:8080->80/tcp, 53/udp`.
-pub(super) fn ports(ports: &Value) -> String {
+pub(crate) fn ports(ports: &Value) -> String {
     let one = |port: &Value| {
         let target = format!("{}/{}", port["PrivatePort"], text(port, "Type"));
         match port["PublicPort"].as_u64().unwrap_or_default() {

@@ -16,7 +16,7 @@ use super::logs::seconds;
 use super::state::reclaimed;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum SystemCommand {
+pub enum SystemCommand {
     /// Show the disk usage of images, containers, volumes and the build cache
     Df(DfArgs),
     /// Show node and cluster events
@@ -28,14 +28,14 @@ pub(crate) enum SystemCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct InfoArgs {
+pub struct InfoArgs {
     /// json, or a Go template of fields, e.g. {{.ServerVersion}}
     #[arg(short, long, value_name = "FORMAT", default_value = "", hide_default_value = true)]
     format: String,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct DfArgs {
+pub struct DfArgs {
     /// table, json, a Go template of fields ({{.Type}}), or `table TEMPLATE`
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
@@ -46,7 +46,7 @@ pub(crate) struct DfArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: docker events --since 10m --filter type=container --filter event=die")]
-pub(crate) struct EventsArgs {
+pub struct EventsArgs {
     /// Only events that match: type, event, container, image, label, network, node, scope, secret, service, volume,
     /// config
     #[arg(short, long, value_name = "KEY=VALUE")]
@@ -59,7 +59,7 @@ pub(crate) struct EventsArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::command) struct EventTimes {
+pub struct EventTimes {
     /// Also print events since this time: 10m (ago), 2026-01-02T15:04:05Z or a Unix timestamp
     #[arg(long, value_name = "TIME", default_value = "", hide_default_value = true)]
     since: String,
@@ -69,7 +69,7 @@ pub(in crate::command) struct EventTimes {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PruneArgs {
+pub struct PruneArgs {
     /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     all: bool,
@@ -84,7 +84,7 @@ pub(crate) struct PruneArgs {
     volumes: bool,
 }
 
-pub(crate) async fn run(command: SystemCommand, api: &DockerApi) -> Outcome {
+pub async fn run(command: SystemCommand, api: &DockerApi) -> Outcome {
     match command {
         SystemCommand::Df(args) => df(args, api).await,
         SystemCommand::Events(args) => events(args, api).await,
@@ -132,7 +132,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("Docker Root Dir", "/DockerRootDir"),
 ];
 
-pub(crate) async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
+pub async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
     let info = api.get(Route::new(&["info"])).await?;
     if formatted(&args.format, &info)? {
         return Ok(());
@@ -157,7 +157,7 @@ pub(crate) async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
     Ok(())
 }
 
-pub(crate) async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
+pub async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
     let version = swarm_ctl_base::docker_name::VERSION;
     let arch = go_architecture(std::env::consts::ARCH);
     let client = json!({
@@ -189,7 +189,7 @@ pub(crate) async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
     Ok(())
 }
 
-pub(crate) async fn events(args: EventsArgs, api: &DockerApi) -> Outcome {
+pub async fn events(args: EventsArgs, api: &DockerApi) -> Outcome {
     let printed = read_events(api, &args.filter, &args.times, |event| {
         if !formatted(&args.format, &event)? {
             output::line(&line(&event));
@@ -203,7 +203,7 @@ pub(crate) async fn events(args: EventsArgs, api: &DockerApi) -> Outcome {
 }
 
 /// Passes the events that match a filter to `each`, until the time of `--until`.
-pub(in crate::command) async fn read_events(
+pub async fn read_events(
     api: &DockerApi,
     filter: &[String],
     times: &EventTimes,
@@ -304,7 +304,7 @@ async fn df(args: DfArgs, api: &DockerApi) -> Outcome {
     Ok(())
 }
 
-pub(crate) async fn prune(args: PruneArgs, api: &DockerApi) -> Outcome {
+pub async fn prune(args: PruneArgs, api: &DockerApi) -> Outcome {
     let images = if args.all { "all images without a container" } else { "all dangling images" };
     let volumes = if args.volumes { "\n  - all anonymous volumes not used by a container" } else { "" };
     let question = format!(

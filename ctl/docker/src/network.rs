@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use super::state::deleted;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum NetworkCommand {
+pub enum NetworkCommand {
     /// Connect a container to a network
     Connect(ConnectArgs),
     /// Create a network on this node, or across the cluster with `-d overlay`
@@ -64,7 +64,7 @@ pub(crate) enum NetworkCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ConnectArgs {
+pub struct ConnectArgs {
     /// Add a network alias for the container
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
@@ -94,7 +94,7 @@ pub(crate) struct ConnectArgs {
 #[command(
     after_help = "Examples:\n  docker network create shop\n  docker network create -d overlay --attachable front"
 )]
-pub(crate) struct CreateArgs {
+pub struct CreateArgs {
     /// Network driver: bridge (this node) or overlay (the cluster)
     #[arg(short, long, value_name = "DRIVER", default_value = "bridge")]
     driver: String,
@@ -151,7 +151,7 @@ pub(crate) struct CreateArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct LsArgs {
+pub struct LsArgs {
     /// Only networks that match: name, id, driver, label, scope, type (custom or builtin), dangling (true: not in use)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
@@ -174,7 +174,7 @@ const COLUMNS: &[Column] = &[
     Column { field: "CreatedAt", header: "" },
 ];
 
-pub(crate) async fn run(command: NetworkCommand, api: &DockerApi) -> Outcome {
+pub async fn run(command: NetworkCommand, api: &DockerApi) -> Outcome {
     match command {
         NetworkCommand::Connect(args) => connect(args, api).await,
         NetworkCommand::Create(args) => {

@@ -9,7 +9,7 @@ use swarm_ctl_container::subject::Subject;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container exec -it cache sh")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
     flags: ExecFlags,
     #[arg(value_name = "CONTAINER")]

@@ -35,11 +35,11 @@ pub(crate) struct CreateFlags {
     cidfile: Option<PathBuf>,
     /// Attach to stdin, stdout or stderr [default: as needed]
     #[arg(short, long, value_name = "STREAM", value_parser = ["stdin", "stdout", "stderr", "STDIN", "STDOUT", "STDERR"])]
-    pub(super) attach: Vec<String>,
+    pub(crate) attach: Vec<String>,
     #[command(flatten)]
     trust: TrustFlag,
     #[command(flatten)]
-    pub(super) settings: StandaloneFlags,
+    pub(crate) settings: StandaloneFlags,
     /// Image to run, and arguments that override the image's command. Everything after the image is passed to the container
     // A single list, because with two of them clap would still parse flags in between.
     #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_name = "IMAGE")]
@@ -62,7 +62,7 @@ enum Pull {
     override_usage = "swarmctl create [OPTIONS] IMAGE [ARG]...",
     after_help = "Example: swarmctl create --name db -v data:/var/lib/postgresql/data postgres:17 && swarmctl start db"
 )]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
     flags: CreateFlags,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
 
 impl CreateFlags {
     /// Returns the streams to which the client is connected: those of `--attach`, or all unless `is_detached`.
-    pub(super) fn attached(&self, is_detached: bool) -> Attached {
+    pub(crate) fn attached(&self, is_detached: bool) -> Attached {
         let has = |name: &str| self.attach.iter().any(|given| given.eq_ignore_ascii_case(name));
         match self.attach.is_empty() {
             true if is_detached => Attached::default(),
@@ -87,7 +87,7 @@ impl CreateFlags {
 }
 
 /// Creates a container and returns its id.
-pub(super) async fn create(mut flags: CreateFlags, attached: Attached, api: &DockerApi) -> Outcome<String> {
+pub(crate) async fn create(mut flags: CreateFlags, attached: Attached, api: &DockerApi) -> Outcome<String> {
     flags.trust.check()?;
     let read = |path: &PathBuf| Ok::<_, Failure>((path.display().to_string(), text_file::read(path)?));
     let files = Files {

@@ -23,7 +23,7 @@ use super::create::{self, CreateFlags};
              \x20 swarmctl run -it --rm busybox sh\n\
              \x20 swarmctl run -d --name cache --restart unless-stopped -p 6379:6379 redis:7"
 )]
-pub(crate) struct Args {
+pub struct Args {
     /// Run the container in the background and print its ID
     #[arg(short, long)]
     detach: bool,

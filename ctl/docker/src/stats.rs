@@ -11,10 +11,10 @@ use swarm_ctl_base::output::listing::{Column, Listing, Row};
 use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::command) struct Flags {
+pub struct Flags {
     /// Also show stopped containers
     #[arg(short, long)]
-    pub(in crate::command) all: bool,
+    pub all: bool,
     /// table, json, a Go template of fields ({{.Name}}), or `table TEMPLATE`
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
@@ -27,12 +27,12 @@ pub(in crate::command) struct Flags {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
-    pub(in crate::command) flags: Flags,
+    pub flags: Flags,
     /// Containers [default: all running]
     #[arg(value_name = "CONTAINER")]
-    pub(in crate::command) containers: Vec<String>,
+    pub containers: Vec<String>,
 }
 
 const COLUMNS: &[Column] = &[
@@ -47,7 +47,7 @@ const COLUMNS: &[Column] = &[
     Column { field: "Container", header: "" },
 ];
 
-pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
+pub async fn run(args: Args, api: &DockerApi) -> Outcome {
     let Args { flags, containers } = args;
     let is_live = !flags.no_stream && std::io::stdout().is_terminal() && flags.format.is_none();
     let format = output::listing::Format { format: flags.format.clone(), quiet: false };

@@ -9,7 +9,7 @@ use swarm_ctl_container::detach_keys::DetachKeys;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl start -ai tool")]
-pub(crate) struct Args {
+pub struct Args {
     /// Attach to the output, forward signals, and exit with the container's exit code
     #[arg(short, long)]
     attach: bool,
@@ -31,7 +31,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container attach tool")]
-pub(crate) struct AttachArgs {
+pub struct AttachArgs {
     /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,

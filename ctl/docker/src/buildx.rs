@@ -16,10 +16,10 @@ use swarm_ctl_container::build;
 use swarm_types::image::name::with_default_tag;
 
 use self::refused::PluginFlags;
-use crate::command::docker::builder::{self, BuilderCommand, PruneArgs};
-use crate::command::docker::image::pull::{Shown, look_up};
-use crate::command::docker::image::{push_tag, split};
-use crate::command::docker::plugin;
+use crate::builder::{self, BuilderCommand, PruneArgs};
+use crate::image::pull::{Shown, look_up};
+use crate::image::{push_tag, split};
+use crate::plugin;
 
 /// Name of the only builder, as Docker names the one of the daemon.
 const NAME: &str = "default";
@@ -27,7 +27,7 @@ const NAME: &str = "default";
 /// Builds images on this node. Docker's plugin buildx, which has more builders and flags, is not installed
 #[derive(Debug, Parser)]
 #[command(name = "buildx", bin_name = "docker buildx")]
-pub(crate) struct Buildx {
+pub struct Buildx {
     /// Name of the builder: default
     #[arg(long, global = true, value_name = "NAME", default_value = NAME, hide_default_value = true)]
     builder: String,
@@ -97,7 +97,7 @@ struct NameArgs {
     name: String,
 }
 
-pub(crate) async fn run(args: plugin::Args, api: &DockerApi) -> Outcome {
+pub async fn run(args: plugin::Args, api: &DockerApi) -> Outcome {
     let words = args.after("buildx");
     if plugin::find("buildx").is_some() {
         return plugin::run(&words, api);

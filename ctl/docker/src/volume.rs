@@ -14,7 +14,7 @@ use swarm_ctl_flags::standalone::{pairs, set};
 use super::state::{deleted, reclaimed};
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum VolumeCommand {
+pub enum VolumeCommand {
     /// Create a volume
     Create(Box<CreateArgs>),
     /// Show the details of volumes
@@ -49,7 +49,7 @@ pub(crate) enum VolumeCommand {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: docker volume create -o type=nfs -o o=addr=10.0.0.9 -o device=:/srv data")]
-pub(crate) struct CreateArgs {
+pub struct CreateArgs {
     /// Driver: local
     #[arg(short, long, value_name = "DRIVER", default_value = "local")]
     driver: String,
@@ -102,7 +102,7 @@ pub(crate) struct ClusterFlags {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct LsArgs {
+pub struct LsArgs {
     /// Only storage plugin (CSI) volumes (there are none)
     #[arg(long, hide_short_help = true)]
     cluster: bool,
@@ -114,7 +114,7 @@ pub(crate) struct LsArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PruneArgs {
+pub struct PruneArgs {
     /// Also remove named volumes
     #[arg(short, long)]
     all: bool,
@@ -142,7 +142,7 @@ const COLUMNS: &[Column] = &[
 /// Value of the fields that Docker has for volumes of storage plugins, or only in `system df`.
 const NOT_KNOWN: &str = "N/A";
 
-pub(crate) async fn run(command: VolumeCommand, api: &DockerApi) -> Outcome {
+pub async fn run(command: VolumeCommand, api: &DockerApi) -> Outcome {
     match command {
         VolumeCommand::Create(args) => create(*args, api).await,
         VolumeCommand::Inspect { flags, volumes } => {
@@ -195,7 +195,7 @@ async fn ls(args: LsArgs, api: &DockerApi) -> Outcome {
 }
 
 /// Prints volumes as the API lists them.
-pub(in crate::command) fn print<'a>(volumes: impl Iterator<Item = &'a Value>, format: Format) -> Outcome {
+pub fn print<'a>(volumes: impl Iterator<Item = &'a Value>, format: Format) -> Outcome {
     let row = |volume: &Value| {
         let labels = volume["Labels"].as_object().into_iter().flatten();
         let labels: Vec<String> =

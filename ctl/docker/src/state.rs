@@ -11,7 +11,7 @@ use swarm_ctl_flags::standalone::limit::LimitFlags;
 use swarm_ctl_flags::standalone::restart;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct StopArgs {
+pub struct StopArgs {
     /// Signal to send [default: the container's stop signal, or SIGTERM]
     #[arg(short, long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
     signal: String,
@@ -23,7 +23,7 @@ pub(crate) struct StopArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct KillArgs {
+pub struct KillArgs {
     /// Signal to send
     #[arg(short, long, value_name = "SIGNAL", default_value = "KILL")]
     signal: String,
@@ -32,13 +32,13 @@ pub(crate) struct KillArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct NamesArgs {
+pub struct NamesArgs {
     #[arg(required = true, value_name = "CONTAINER")]
     containers: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RenameArgs {
+pub struct RenameArgs {
     #[arg(value_name = "CONTAINER")]
     container: String,
     #[arg(value_name = "NAME")]
@@ -46,7 +46,7 @@ pub(crate) struct RenameArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RmArgs {
+pub struct RmArgs {
     /// Also remove running containers
     #[arg(short, long)]
     force: bool,
@@ -62,7 +62,7 @@ pub(crate) struct RmArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container update --memory 512m --restart always cache")]
-pub(crate) struct UpdateArgs {
+pub struct UpdateArgs {
     /// Restart policy: no, on-failure[:N], always or unless-stopped
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<swarm_gateway_model::request::create::Restart>,
@@ -73,7 +73,7 @@ pub(crate) struct UpdateArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PruneArgs {
+pub struct PruneArgs {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
@@ -177,7 +177,7 @@ pub(crate) async fn prune(args: PruneArgs, api: &DockerApi) -> Outcome {
 }
 
 /// Prints the names of the objects that a prune has removed. `kind`: the objects, such as `Volumes`.
-pub(super) fn deleted(pruned: &Value, kind: &str) {
+pub(crate) fn deleted(pruned: &Value, kind: &str) {
     let names = pruned[format!("{kind}Deleted")].as_array().into_iter().flatten().filter_map(Value::as_str);
     let names: Vec<&str> = names.collect();
     if !names.is_empty() {
@@ -186,7 +186,7 @@ pub(super) fn deleted(pruned: &Value, kind: &str) {
 }
 
 /// Prints the disk space that a prune has freed.
-pub(super) fn reclaimed(pruned: &Value) {
+pub(crate) fn reclaimed(pruned: &Value) {
     let bytes = pruned["SpaceReclaimed"].as_u64().unwrap_or_default();
     output::line(&format!("Total reclaimed space: {}", human::total(bytes)));
 }

@@ -12,7 +12,7 @@ use swarm_ctl_container::subject::task_instead;
 
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]
-pub(in crate::command) struct LineFlags {
+pub struct LineFlags {
     /// Follow the log output
     #[arg(short, long)]
     follow: bool,
@@ -32,7 +32,7 @@ pub(in crate::command) struct LineFlags {
 
 impl LineFlags {
     /// Returns the route for the output of a container.
-    pub(in crate::command) fn route(&self, container: &str) -> Outcome<Route> {
+    pub fn route(&self, container: &str) -> Outcome<Route> {
         Ok(route(container, self.follow, &self.tail)
             .when("timestamps", self.timestamps)
             .with("since", seconds("--since", &self.since)?)
@@ -41,7 +41,7 @@ impl LineFlags {
 }
 
 /// Returns the route for the last lines of a container's output, and for new ones if `follows`.
-pub(in crate::command) fn route(container: &str, follows: bool, tail: &str) -> Route {
+pub fn route(container: &str, follows: bool, tail: &str) -> Route {
     Route::new(&["containers", container, "logs"])
         .with("stdout", 1)
         .with("stderr", 1)
@@ -51,7 +51,7 @@ pub(in crate::command) fn route(container: &str, follows: bool, tail: &str) -> R
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container logs -f --since 10m cache")]
-pub(crate) struct Args {
+pub struct Args {
     /// Prefix each line with the node, service and task IDs
     #[arg(long)]
     details: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Args {
 }
 
 /// Returns a time in the API's format, seconds since 1970; empty for an empty text.
-pub(in crate::command) fn seconds(flag: &str, text: &str) -> Outcome<String> {
+pub fn seconds(flag: &str, text: &str) -> Outcome<String> {
     if text.is_empty() {
         return Ok(String::new());
     }
@@ -83,11 +83,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
 }
 
 /// Passes the output of a container to `each` until it ends, with true for standard error.
-pub(in crate::command) async fn read(
-    api: &DockerApi,
-    route: Route,
-    each: &mut dyn FnMut(bool, &[u8]),
-) -> Outcome {
+pub async fn read(api: &DockerApi, route: Route, each: &mut dyn FnMut(bool, &[u8])) -> Outcome {
     let answer = api.send(request(Method::GET, route, empty())).await?;
     let kind = answer.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     // The output of a terminal has no frames.

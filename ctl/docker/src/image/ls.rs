@@ -12,7 +12,7 @@ use super::{split, tree};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image ls` lists the images of all nodes.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Accepted for compatibility with Docker: intermediate images are not kept as images
     #[arg(short, long, hide_short_help = true)]
     all: bool,
@@ -80,7 +80,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
 }
 
 /// Returns an id without its algorithm, and its first twelve digits unless `is_whole`.
-pub(in crate::command::docker) fn short(id: &str, is_whole: bool) -> &str {
+pub(crate) fn short(id: &str, is_whole: bool) -> &str {
     let bare = id.strip_prefix("sha256:").unwrap_or(id);
     if is_whole { id } else { bare.get(..12).unwrap_or(bare) }
 }

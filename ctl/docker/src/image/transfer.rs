@@ -23,7 +23,7 @@ use super::{check_platform, of_platform, split};
 #[command(
     after_help = "Example: swarmctl load -i demo.tar\n`swarmctl image load` copies the images to all nodes."
 )]
-pub(crate) struct LoadArgs {
+pub struct LoadArgs {
     /// Archive file [default: standard input]
     #[arg(short, long, value_name = "FILE")]
     input: Option<PathBuf>,
@@ -37,7 +37,7 @@ pub(crate) struct LoadArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl save demo:1 | gzip > demo.tar.gz")]
-pub(crate) struct SaveArgs {
+pub struct SaveArgs {
     /// Write to this file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -50,7 +50,7 @@ pub(crate) struct SaveArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl export tool | swarmctl import --change 'CMD [\"sh\"]' - tool:1")]
-pub(crate) struct ImportArgs {
+pub struct ImportArgs {
     /// Apply a Dockerfile instruction to the image, e.g. 'CMD ["nginx"]'; may be repeated
     #[arg(short, long = "change", value_name = "INSTRUCTION")]
     changes: Vec<String>,
@@ -69,7 +69,7 @@ pub(crate) struct ImportArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PushArgs {
+pub struct PushArgs {
     /// Push all tags of the repository
     #[arg(short, long)]
     all_tags: bool,
@@ -146,7 +146,7 @@ pub(crate) async fn save(args: SaveArgs, api: &DockerApi) -> Outcome {
     export::save(api, route, args.output.as_deref()).await
 }
 
-pub(crate) async fn import(args: ImportArgs, api: &DockerApi) -> Outcome {
+pub async fn import(args: ImportArgs, api: &DockerApi) -> Outcome {
     if args.file.contains("://") {
         return Err(Failure::Refused(format!("{}: download it first, and import the file", args.file)));
     }
@@ -175,15 +175,15 @@ pub(crate) async fn push(args: PushArgs, api: &DockerApi) -> Outcome {
 
 /// An image for its registry, with the options of `push`.
 #[derive(Debug, Default)]
-pub(crate) struct Push<'a> {
-    pub(crate) image: &'a str,
-    pub(crate) platform: &'a str,
-    pub(crate) all_tags: bool,
-    pub(crate) quiet: bool,
+pub struct Push<'a> {
+    pub image: &'a str,
+    pub platform: &'a str,
+    pub all_tags: bool,
+    pub quiet: bool,
 }
 
 /// Pushes an image, and prints the progress.
-pub(crate) async fn push_image(api: &DockerApi, args: Push<'_>) -> Outcome {
+pub async fn push_image(api: &DockerApi, args: Push<'_>) -> Outcome {
     let (repository, tag) = split(args.image);
     let tags = match (args.all_tags, tag) {
         (true, "") => tags(api, repository).await?,
@@ -208,7 +208,7 @@ pub(crate) async fn push_image(api: &DockerApi, args: Push<'_>) -> Outcome {
 }
 
 /// Pushes an image with the user's login for its registry.
-pub(in crate::command::docker) async fn push_tag(
+pub(crate) async fn push_tag(
     api: &DockerApi,
     (repository, tag): (&str, &str),
     platform: &str,

@@ -18,7 +18,7 @@ use super::split;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "`swarmctl image pull` pulls it on all nodes.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Pull all tags of the repository
     #[arg(short, long)]
     all_tags: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Args {
 
 /// Place for the progress of a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::command) enum Shown {
+pub enum Shown {
     Output,
     /// For commands whose output is that of a program.
     Errors,
@@ -44,7 +44,7 @@ pub(in crate::command) enum Shown {
 }
 
 impl Shown {
-    pub(in crate::command) fn of(is_quiet: bool) -> Shown {
+    pub fn of(is_quiet: bool) -> Shown {
         if is_quiet { Shown::Nothing } else { Shown::Errors }
     }
 
@@ -86,7 +86,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
 }
 
 /// Returns the description of an image in its registry: digest and platforms.
-pub(in crate::command) async fn look_up(image: &str, api: &DockerApi) -> Outcome<Value> {
+pub async fn look_up(image: &str, api: &DockerApi) -> Outcome<Value> {
     let name = with_default_tag(image);
     let route = Route::new(&["distribution", &name, "json"]);
     let answer = api.send(with_login(request(Method::GET, route, empty()), &name)).await?;
@@ -106,7 +106,7 @@ fn registry_name(name: &str) -> String {
 }
 
 /// Pulls an image with the user's login for its registry.
-pub(in crate::command) async fn pull(api: &DockerApi, image: &str, platform: &str, shown: Shown) -> Outcome {
+pub async fn pull(api: &DockerApi, image: &str, platform: &str, shown: Shown) -> Outcome {
     let name = with_default_tag(image);
     pull_as(api, split(&name), platform, shown).await
 }

@@ -12,7 +12,7 @@ use super::image::{check_platform, of_platform};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl container inspect -f '{{.State.Status}}' cache")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
     flags: InspectFlags,
     /// Show the size of the container's writable layer
@@ -23,7 +23,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct ImageArgs {
+pub struct ImageArgs {
     #[command(flatten)]
     flags: InspectFlags,
     /// Image platform, e.g. linux/amd64; must match the node's
@@ -34,7 +34,7 @@ pub(crate) struct ImageArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct AnyArgs {
+pub struct AnyArgs {
     #[command(flatten)]
     flags: InspectFlags,
     /// Show the size of each container's writable layer
@@ -75,7 +75,7 @@ const KINDS: [Kind; 9] = [
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples: swarmctl port cache; swarmctl port cache 6379/tcp")]
-pub(crate) struct PortArgs {
+pub struct PortArgs {
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// Only this port of the container
@@ -84,7 +84,7 @@ pub(crate) struct PortArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct TopArgs {
+pub struct TopArgs {
     #[arg(value_name = "CONTAINER")]
     container: String,
     /// Options for ps(1), such as -o pid,comm; the output must include the PID column
@@ -120,7 +120,7 @@ pub(crate) async fn images(args: ImageArgs, api: &DockerApi) -> Outcome {
 }
 
 /// Shows objects of any kind, as `docker inspect` does.
-pub(crate) async fn any(args: AnyArgs, api: &DockerApi) -> Outcome {
+pub async fn any(args: AnyArgs, api: &DockerApi) -> Outcome {
     let mut found = Found::new("object");
     for name in &args.references {
         let kinds = args.kind.as_ref().map_or(&KINDS[..], std::slice::from_ref);

@@ -12,7 +12,7 @@ use swarm_ctl_base::endpoint::Target;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::registry;
 
-use crate::docker;
+use crate::missing;
 
 /// Folders for all users, in Docker's order.
 const FOLDERS: [&str; 4] = [
@@ -29,23 +29,23 @@ const ABOUT: &str = "docker-cli-plugin-metadata";
 /// Words after the command of a plugin, which are parsed here or by the plugin.
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
-pub(crate) struct Args {
+pub struct Args {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARG")]
     words: Vec<OsString>,
 }
 
 impl Args {
     /// Returns the words with the command before them.
-    pub(in crate::command) fn after(self, command: &str) -> Vec<OsString> {
+    pub fn after(self, command: &str) -> Vec<OsString> {
         std::iter::once(command.into()).chain(self.words).collect()
     }
 }
 
 /// Replaces this process by the plugin that has the command `words`.
-pub(in crate::command) fn run(words: &[OsString], api: &DockerApi) -> Outcome {
+pub fn run(words: &[OsString], api: &DockerApi) -> Outcome {
     let name = words.first().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let Some(program) = find(&name) else {
-        if let Some(why) = missing(&name).or_else(|| docker::command("", &name)) {
+        if let Some(why) = missing(&name).or_else(|| missing::command("", &name)) {
             return Err(Failure::Refused(why));
         }
         return Err(Failure::Refused(format!(
@@ -101,7 +101,7 @@ fn socket(target: &Target) -> Outcome<&str> {
 }
 
 /// Returns the path of a plugin that describes itself as one.
-pub(in crate::command) fn find(name: &str) -> Option<PathBuf> {
+pub fn find(name: &str) -> Option<PathBuf> {
     folders().into_iter().map(|folder| folder.join(format!("docker-{name}"))).find(|path| is_plugin(path))
 }
 
@@ -141,7 +141,7 @@ fn about(path: &Path) -> Option<String> {
 }
 
 /// Returns the commands of the installed plugins with their descriptions, by name.
-pub(crate) fn installed() -> BTreeMap<String, String> {
+pub fn installed() -> BTreeMap<String, String> {
     installed_in(folders().into_iter())
 }
 

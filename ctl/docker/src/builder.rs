@@ -13,7 +13,7 @@ use swarm_ctl_flags::size;
 use super::state::reclaimed;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum BuilderCommand {
+pub enum BuilderCommand {
     /// Build an image from a Dockerfile on this node
     Build(Box<build::Args>),
     /// Remove the build cache
@@ -21,7 +21,7 @@ pub(crate) enum BuilderCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PruneArgs {
+pub struct PruneArgs {
     /// Accepted for compatibility with Docker: all unused cache is always removed
     #[arg(short, long)]
     all: bool,
@@ -38,7 +38,7 @@ pub(crate) struct PruneArgs {
 
 /// Commands about plugins of the engine, of which there are none.
 #[derive(Debug, Subcommand)]
-pub(crate) enum EngineCommand {
+pub enum EngineCommand {
     /// List engine plugins (there are none)
     #[command(visible_alias = "list")]
     Ls {
@@ -53,7 +53,7 @@ pub(crate) enum EngineCommand {
     },
 }
 
-pub(crate) async fn run(command: BuilderCommand, api: &DockerApi) -> Outcome {
+pub async fn run(command: BuilderCommand, api: &DockerApi) -> Outcome {
     let args = match command {
         BuilderCommand::Build(args) => return build::run_here(*args, api.target()).await,
         BuilderCommand::Prune(args) => args,
@@ -75,7 +75,7 @@ const PLUGINS: &[Column] = &[
     Column { field: "Enabled", header: "ENABLED" },
 ];
 
-pub(crate) async fn engine(command: EngineCommand, api: &DockerApi) -> Outcome {
+pub async fn engine(command: EngineCommand, api: &DockerApi) -> Outcome {
     let EngineCommand::Ls { format, filter, no_trunc } = command;
     let listed = api.get(Route::new(&["plugins"]).filtered(&filter)?).await?;
     let row = |plugin: &Value| {

@@ -12,7 +12,7 @@ const FLAGS: &[(&[&str], &str)] = &[
 ];
 
 /// Unsupported commands of Docker's client, with alternatives.
-pub(crate) const COMMANDS: &[(&str, &[&str], &str)] = &[
+pub const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "",
         &["builder", "buildx"],
@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[(&str, &[&str], &str)] = &[
 const NO_PLUGINS: &str = "the engine does not support plugins. Networks span all nodes without one, and volumes mount file servers: `docker volume create -o type=nfs`";
 
 /// Returns the message for an unsupported flag, or `None` if Docker's client lacks it too.
-pub(crate) fn flag(given: &str) -> Option<String> {
+pub fn flag(given: &str) -> Option<String> {
     let name = given.trim_start_matches('-');
     let noun = name.strip_suffix("-add").or_else(|| name.strip_suffix("-rm")).unwrap_or(name);
     let (_, why) = FLAGS.iter().find(|(names, _)| names.contains(&name) || names.contains(&noun))?;
@@ -45,7 +45,7 @@ pub(crate) fn flag(given: &str) -> Option<String> {
 }
 
 /// Does the same for a flag of the command `path`, in which its name may have another meaning.
-pub(crate) fn flag_of(path: &str, given: &str) -> Option<String> {
+pub fn flag_of(path: &str, given: &str) -> Option<String> {
     match (path, given) {
         ("system df", "-v" | "--verbose") => {
             Some(format!("{given} applies to a single node: run `swarmctl docker system df -v` there"))
@@ -55,7 +55,7 @@ pub(crate) fn flag_of(path: &str, given: &str) -> Option<String> {
 }
 
 /// Returns the message for an unsupported command below `path`, or `None` if Docker's client lacks it too.
-pub(crate) fn command(path: &str, name: &str) -> Option<String> {
+pub fn command(path: &str, name: &str) -> Option<String> {
     let known = |(below, names, _): &&(&str, &[&str], _)| *below == path && names.contains(&name);
     let (_, _, instead) = COMMANDS.iter().find(known)?;
     let full = [path, name].join(" ");

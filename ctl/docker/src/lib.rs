@@ -1,24 +1,28 @@
-//! Commands with Docker's meaning, over Docker's API: containers and images of the called node.
+//! Commands with Docker's meaning, over Docker's API: the containers, images, networks and volumes of the called node.
 //!
-//! `swarmctl` has those words that it does not use otherwise also without `docker` before them.
+//! A file has a command or a group, with its flags. `missing` has the reasons for what `swarmctl` lacks, and `plugin` runs
+//! Docker's plugins. Commands whose names `swarmctl` does not use otherwise (`ContainerShort`, `image::ImageShort`) also
+//! exist without `docker` before them.
+#![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
-pub(crate) mod builder;
-pub(super) mod buildx;
+pub mod builder;
+pub mod buildx;
 mod create;
 mod exec;
 mod files;
-pub(crate) mod image;
-pub(crate) mod inspect;
-pub(in crate::command) mod logs;
-pub(crate) mod network;
-pub(crate) mod plugin;
-pub(crate) mod ps;
+pub mod image;
+pub mod inspect;
+pub mod logs;
+pub mod missing;
+pub mod network;
+pub mod plugin;
+pub mod ps;
 mod run;
 mod start;
 mod state;
-pub(in crate::command) mod stats;
-pub(crate) mod system;
-pub(in crate::command) mod volume;
+pub mod stats;
+pub mod system;
+pub mod volume;
 
 use clap::Subcommand;
 
@@ -27,7 +31,7 @@ use swarm_ctl_base::error::Outcome;
 
 /// Commands about containers that `swarmctl` has also without `container` before them.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ContainerShort {
+pub enum ContainerShort {
     /// Create a container on this node without starting it
     Create(Box<create::Args>),
     /// Export a container's file system as a tar archive
@@ -56,7 +60,7 @@ pub(crate) enum ContainerShort {
 
 /// Commands about containers whose names mean tasks in `swarmctl`, unless they name a container of this node.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ContainerLong {
+pub enum ContainerLong {
     /// Attach to a running container
     Attach(start::AttachArgs),
     /// Create an image from a container, with its changes
@@ -82,7 +86,7 @@ pub(crate) enum ContainerLong {
 /// Commands below `container`.
 #[derive(Debug, Subcommand)]
 #[allow(clippy::large_enum_variant)] // A process has one value of it.
-pub(crate) enum ContainerCommand {
+pub enum ContainerCommand {
     #[command(flatten)]
     Short(ContainerShort),
     #[command(flatten)]
@@ -96,7 +100,7 @@ pub(crate) enum ContainerCommand {
     Prune(state::PruneArgs),
 }
 
-pub(crate) async fn run_short(command: ContainerShort, api: &DockerApi) -> Outcome {
+pub async fn run_short(command: ContainerShort, api: &DockerApi) -> Outcome {
     match command {
         ContainerShort::Create(args) => create::run(*args, api).await,
         ContainerShort::Export(args) => files::export(args, api).await,
@@ -113,7 +117,7 @@ pub(crate) async fn run_short(command: ContainerShort, api: &DockerApi) -> Outco
     }
 }
 
-pub(crate) async fn run_long(command: ContainerLong, api: &DockerApi) -> Outcome {
+pub async fn run_long(command: ContainerLong, api: &DockerApi) -> Outcome {
     match command {
         ContainerLong::Attach(args) => start::attach(args, api).await,
         ContainerLong::Commit(args) => files::commit(args, api).await,
@@ -128,7 +132,7 @@ pub(crate) async fn run_long(command: ContainerLong, api: &DockerApi) -> Outcome
     }
 }
 
-pub(crate) async fn run_container(command: ContainerCommand, api: &DockerApi) -> Outcome {
+pub async fn run_container(command: ContainerCommand, api: &DockerApi) -> Outcome {
     match command {
         ContainerCommand::Short(command) => run_short(command, api).await,
         ContainerCommand::Long(command) => run_long(command, api).await,

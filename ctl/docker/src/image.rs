@@ -2,13 +2,13 @@
 
 mod ls;
 mod progress;
-pub(crate) mod pull;
+pub mod pull;
 mod transfer;
 mod tree;
 
-pub(super) use ls::short as short_id;
-pub(super) use transfer::push_tag;
-pub(crate) use transfer::{ImportArgs, Push, import, push_image};
+pub(crate) use ls::short as short_id;
+pub(crate) use transfer::push_tag;
+pub use transfer::{ImportArgs, Push, import, push_image};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ use super::state::reclaimed;
 
 /// Commands about images without a word before them.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ImageShort {
+pub enum ImageShort {
     /// Build an image from a Dockerfile on this node
     Build(Box<build::Args>),
     /// Show the build history of an image on this node
@@ -54,7 +54,7 @@ pub(crate) enum ImageShort {
 
 /// Commands below `image` with Docker's meaning.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ImageCommand {
+pub enum ImageCommand {
     /// Build an image from a Dockerfile on this node
     Build(Box<build::Args>),
     /// Show the build history of an image
@@ -83,7 +83,7 @@ pub(crate) enum ImageCommand {
     Tag(TagArgs),
 }
 
-pub(crate) async fn run(command: ImageCommand, api: &DockerApi) -> Outcome {
+pub async fn run(command: ImageCommand, api: &DockerApi) -> Outcome {
     match command {
         ImageCommand::Build(args) => build::run_here(*args, api.target()).await,
         ImageCommand::History(args) => history(args, api).await,
@@ -100,7 +100,7 @@ pub(crate) async fn run(command: ImageCommand, api: &DockerApi) -> Outcome {
     }
 }
 
-pub(crate) async fn run_short(command: ImageShort, api: &DockerApi) -> Outcome {
+pub async fn run_short(command: ImageShort, api: &DockerApi) -> Outcome {
     let command = match command {
         ImageShort::Search(args) => return search(args, api).await,
         ImageShort::Build(args) => ImageCommand::Build(args),
@@ -118,7 +118,7 @@ pub(crate) async fn run_short(command: ImageShort, api: &DockerApi) -> Outcome {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct HistoryArgs {
+pub struct HistoryArgs {
     #[command(flatten)]
     format: Format,
     /// Daemon address. Replaces the global flag, because its short form means --human here, as in Docker
@@ -138,7 +138,7 @@ pub(crate) struct HistoryArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RmArgs {
+pub struct RmArgs {
     /// Also remove images that have multiple tags or are used by stopped containers
     #[arg(short, long)]
     force: bool,
@@ -153,7 +153,7 @@ pub(crate) struct RmArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct TagArgs {
+pub struct TagArgs {
     #[arg(value_name = "IMAGE")]
     image: String,
     #[arg(value_name = "NAME[:TAG]")]
@@ -162,7 +162,7 @@ pub(crate) struct TagArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl search --limit 5 --filter is-official=true redis")]
-pub(crate) struct SearchArgs {
+pub struct SearchArgs {
     /// Only images that match: is-official, is-automated (true or false), stars (at least)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
@@ -181,7 +181,7 @@ pub(crate) struct SearchArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct PruneArgs {
+pub struct PruneArgs {
     /// Remove all unused images, not just dangling ones
     #[arg(short, long)]
     all: bool,
@@ -195,13 +195,13 @@ pub(crate) struct PruneArgs {
 }
 
 /// Adds `--platform` to a request.
-pub(super) fn of_platform(route: Route, platform: &str) -> Route {
+pub(crate) fn of_platform(route: Route, platform: &str) -> Route {
     route.with("platform", to_json(platform))
 }
 
 /// Fails unless the node's image has the platform of `--platform`. Nodes only have images of their own platform. Daemons
 /// of older versions do not check the platform of a request.
-pub(super) async fn check_platform(api: &DockerApi, image: &str, platform: &str) -> Outcome {
+pub(crate) async fn check_platform(api: &DockerApi, image: &str, platform: &str) -> Outcome {
     if platform.is_empty() {
         return Ok(());
     }
@@ -216,7 +216,7 @@ pub(super) async fn check_platform(api: &DockerApi, image: &str, platform: &str)
 }
 
 /// Splits a name into the repository and its tag or digest, which is empty if missing.
-pub(crate) fn split(name: &str) -> (&str, &str) {
+pub fn split(name: &str) -> (&str, &str) {
     let parts = ImageName::split(name);
     parts
         .digest

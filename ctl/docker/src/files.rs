@@ -14,7 +14,7 @@ use swarm_ctl_container::subject::Subject;
 #[command(
     after_help = "Examples:\n  swarmctl container cp cache:/etc/redis.conf .\n  swarmctl container cp page.html web:/srv/"
 )]
-pub(crate) struct CpArgs {
+pub struct CpArgs {
     /// Copy the target of a symbolic link instead of the link
     #[arg(short = 'L', long)]
     follow_link: bool,
@@ -34,14 +34,14 @@ pub(crate) struct CpArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A: added, C: changed, D: deleted. Changes in volumes are not listed.")]
-pub(crate) struct DiffArgs {
+pub struct DiffArgs {
     #[arg(value_name = "CONTAINER")]
     container: String,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The contents of volumes are not included.")]
-pub(crate) struct CommitArgs {
+pub struct CommitArgs {
     #[command(flatten)]
     flags: CommitFlags,
     #[arg(value_name = "CONTAINER")]
@@ -55,7 +55,7 @@ pub(crate) struct CommitArgs {
 #[command(
     after_help = "Example: swarmctl export tool | gzip > tool.tar.gz\nThe contents of volumes are not included."
 )]
-pub(crate) struct ExportArgs {
+pub struct ExportArgs {
     /// Write to this file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
