@@ -10,7 +10,7 @@ use swarm_ctl_docker::{ContainerCommand, ContainerLong, ContainerShort, run_cont
 use swarm_ctl_docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use swarm_types::data::DataKind;
 
-use super::{compose, context, data, login, node, service, stack, swarm};
+use super::{context, data, login, node, service, stack, swarm};
 
 /// All of Docker's commands.
 #[derive(Debug, Subcommand)]
@@ -122,7 +122,7 @@ pub(crate) async fn run(command: DockerCommand, globals: &Globals) -> Outcome {
         DockerCommand::Buildx(args) => Box::pin(buildx::run(args, &api)).await,
         DockerCommand::Builder(command) => builder::run(command, &api).await,
         DockerCommand::Engine(command) => builder::engine(command, &api).await,
-        DockerCommand::Compose(args) => Box::pin(compose::run(args, globals)).await,
+        DockerCommand::Compose(args) => Box::pin(swarm_ctl_compose::run(args, globals)).await,
         DockerCommand::Plugin(words) => plugin::run(&words, &api),
     }
 }

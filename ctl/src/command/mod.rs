@@ -9,7 +9,6 @@ mod alert;
 mod backup;
 mod check;
 mod completion;
-mod compose;
 mod container;
 mod context;
 mod data;
@@ -188,7 +187,7 @@ enum Command {
 impl Cli {
     /// Returns the description of all commands with those of Compose, which have a parser of their own.
     fn described() -> clap::Command {
-        Cli::command().mut_subcommand("compose", |_| compose::Line::command())
+        Cli::command().mut_subcommand("compose", |_| swarm_ctl_compose::Line::command())
     }
 
     /// Sets that the program was called as `docker`.
@@ -274,7 +273,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::ContainerGroup(command) => {
             Box::pin(swarm_ctl_docker::run_container(command, &DockerApi::new(globals)?)).await
         }
-        Command::Compose(args) => Box::pin(compose::run(args, globals)).await,
+        Command::Compose(args) => Box::pin(swarm_ctl_compose::run(args, globals)).await,
         Command::Docker(command) => Box::pin(docker_group::run(command, globals)).await,
         Command::Network(command) => Box::pin(network::run(command, globals)).await,
         Command::Image(command) => Box::pin(image_group::run(command, globals)).await,

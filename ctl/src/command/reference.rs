@@ -22,7 +22,7 @@ fn commands(command: &Command, path: &str, found: &mut Vec<(String, Command)>) {
         match sub.has_subcommands() {
             true if sub.get_name() == "docker" => {}
             _ if words.trim() == "compose" => {
-                let mut compose = super::compose::Line::command();
+                let mut compose = swarm_ctl_compose::Line::command();
                 compose.build();
                 commands(&compose, &words, found);
             }
@@ -140,7 +140,7 @@ fn most_of_dockers_flags_are_there_without_the_word() {
 
 #[test]
 fn almost_all_flags_of_compose_are_there() {
-    let mut compose = super::compose::Line::command();
+    let mut compose = swarm_ctl_compose::Line::command();
     compose.build();
     let mut lacking = String::new();
     for line in COMPOSE.lines() {

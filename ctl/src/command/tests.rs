@@ -357,7 +357,7 @@ fn the_grammar_is_sound() {
 fn every_flag_of_a_release_is_accepted() {
     // Compose and buildx have parsers of their own.
     let described = Cli::described().mut_subcommand("docker", |docker| {
-        let docker = docker.mut_subcommand("compose", |_| super::compose::Line::command());
+        let docker = docker.mut_subcommand("compose", |_| swarm_ctl_compose::Line::command());
         docker.mut_subcommand("buildx", |_| swarm_ctl_docker::buildx::Buildx::command())
     });
     assert_eq!(grammar::refused(described), [""; 0]);
