@@ -6,7 +6,6 @@ mod docker_line;
 mod help;
 mod host;
 mod parse;
-mod progress;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

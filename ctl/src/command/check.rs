@@ -68,17 +68,17 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         None => output::text(&text),
     }
     if let Some(client) = client.as_ref().filter(|_| !cluster.has_outage()) {
-        super::volume::anonymous::print(client, |_| true).await;
+        swarm_ctl_cluster::volume::anonymous::print(client, |_| true).await;
     }
     if cluster.is_limited {
         output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
     } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {
-        super::service::rebalance::print_warnings(&client).await;
-        super::task::user_namespace::print_all(&client).await;
+        swarm_ctl_cluster::service::rebalance::print_warnings(&client).await;
+        swarm_ctl_cluster::task::user_namespace::print_all(&client).await;
         limit::print(&client, &cluster).await;
         docker::print_closed_ports(&client, &cluster).await;
-        super::volume::unchosen::print(&client).await?;
-        super::domain::closing::print(&client).await?;
+        swarm_ctl_cluster::volume::unchosen::print(&client).await?;
+        swarm_ctl_cluster::domain::closing::print(&client).await?;
     }
     if findings.iter().all(|finding| finding.result == Verdict::Right) {
         Ok(())

@@ -4,10 +4,10 @@
 use std::fmt::Write;
 
 use clap_complete::Shell;
+use swarm_ctl_cluster::events;
 use swarm_gateway_model::filter::{container, data, image, network, node, prune, service, task, volume};
 
 use super::admin_cert;
-use super::container::events;
 
 const NAMES: &str = include_str!("completion/names.bash");
 

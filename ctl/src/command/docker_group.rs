@@ -6,11 +6,12 @@ use clap::Subcommand;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_cluster::{data, login, service, stack};
 use swarm_ctl_docker::{ContainerCommand, ContainerLong, ContainerShort, run_container, run_long, run_short};
 use swarm_ctl_docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use swarm_types::data::DataKind;
 
-use super::{context, data, login, node, service, stack, swarm};
+use super::{context, node, swarm};
 
 /// All of Docker's commands.
 #[derive(Debug, Subcommand)]

@@ -2,30 +2,22 @@
 
 #[cfg(test)]
 mod accepted;
-mod address;
 mod admin_cert;
 mod adopt;
 mod alert;
 mod backup;
 mod check;
 mod completion;
-mod container;
 mod context;
-mod data;
 mod dev;
 mod docker_group;
-mod domain;
-mod dry_run;
 #[cfg(test)]
 mod dry_run_tests;
 #[cfg(test)]
 mod effect;
-mod image;
 mod image_group;
 mod info;
-mod login;
 mod man;
-mod network;
 mod node;
 #[cfg(test)]
 mod reference;
@@ -33,23 +25,28 @@ mod reference;
 mod refused;
 #[cfg(test)]
 mod remedy;
-mod schedule;
-pub(crate) mod service;
-mod settings;
 pub(crate) mod similar_name;
-mod stack;
 mod swarm;
 mod system;
-mod task;
 mod ui;
 mod upgrade;
 mod version;
-mod volume;
-mod why;
 
 use std::ffi::OsString;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use swarm_ctl_cluster::address;
+use swarm_ctl_cluster::data;
+use swarm_ctl_cluster::domain;
+use swarm_ctl_cluster::login;
+use swarm_ctl_cluster::network;
+use swarm_ctl_cluster::schedule;
+use swarm_ctl_cluster::service;
+use swarm_ctl_cluster::stack;
+use swarm_ctl_cluster::task;
+use swarm_ctl_cluster::task::short;
+use swarm_ctl_cluster::volume;
+use swarm_ctl_cluster::why;
 use swarm_sys::build;
 use swarm_sys::error::chain;
 use swarm_types::data::DataKind;
@@ -143,7 +140,7 @@ enum Command {
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     #[command(flatten)]
-    Container(container::ContainerCommand),
+    Container(short::ContainerCommand),
     #[command(flatten)]
     OwnContainer(swarm_ctl_docker::ContainerShort),
     #[command(flatten)]
@@ -224,7 +221,7 @@ impl Cli {
 pub(crate) async fn for_containers(cli: Cli, words: &[OsString]) -> Result<Cli, clap::Error> {
     let Command::Container(command) = &cli.command else { return Ok(cli) };
     let names = command.names();
-    if names.is_empty() || !container::are_standalone(&names, &cli.globals).await {
+    if names.is_empty() || !short::are_standalone(&names, &cli.globals).await {
         return Ok(cli);
     }
     crate::parse::parse(&crate::parse::with_docker(words))
@@ -263,7 +260,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Domain(command) => domain::run(command, globals).await,
         Command::Address(command) => Box::pin(address::run(command, globals)).await,
         Command::Volume(command) => volume::run(command, globals).await,
-        Command::Container(command) => Box::pin(container::run(command, globals)).await,
+        Command::Container(command) => Box::pin(short::run(command, globals)).await,
         Command::OwnContainer(command) => {
             Box::pin(swarm_ctl_docker::run_short(command, &DockerApi::new(globals)?)).await
         }

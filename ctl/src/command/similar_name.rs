@@ -6,9 +6,10 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{self, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::service;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest};
 
-use super::{node, service};
+use super::node;
 
 /// Time for which the exit of a failed command may be delayed.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -15,11 +15,11 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_cluster::events;
 use swarm_ctl_container::image_node::{Nodes, chosen};
 use swarm_ctl_docker::system as docker;
 use swarm_proto::v1::{DiskUsage, GetDiskUsageRequest};
 
-use super::container::events;
 use super::info;
 
 #[derive(Debug, Subcommand)]

@@ -445,7 +445,8 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
         rollback: false,
         rollback_to: 0,
     };
-    let command = Some(dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));
+    let command =
+        Some(swarm_ctl_cluster::dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));
     assert_eq!(*fake.tried.lock().unwrap(), [v1::DryRunCommand { command }]);
 }
 

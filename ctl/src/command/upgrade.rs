@@ -15,13 +15,13 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::ssh::Destination;
+use swarm_ctl_cluster::{dry_run, volume};
 use swarm_proto::v1;
 use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
 use swarm_types::cluster::version::is_older;
 use swarm_types::node::{Node, NodeState, Role};
 use tokio::time::{Instant, sleep};
 
-use crate::command::{dry_run, volume};
 use crate::host::install::Installed;
 use crate::host::package::Release;
 use node::Target;
@@ -72,7 +72,7 @@ const COLUMNS: &[Column] = &[
 async fn print_notes(globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     volume::unchosen::print(&client).await?;
-    super::domain::closing::print(&client).await
+    swarm_ctl_cluster::domain::closing::print(&client).await
 }
 
 /// Fails if the upgrade would hide that the state of a manager lacks settings.
@@ -135,7 +135,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     // Earlier releases have served some names that Traefik did not serve to everyone.
     let domains = client.control().list_domains(v1::ListDomainsRequest {}).await?.into_inner().domains;
-    output::warnings(&super::domain::closed(&domains));
+    output::warnings(&swarm_ctl_cluster::domain::closed(&domains));
     output::warnings(&super::check::open_ports(&client).await);
     Ok(())
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::service;
+use swarm_ctl_cluster::settings;
 use swarm_types::cluster::adoption::{self, AdoptedPort};
 use swarm_types::network::endpoint::Protocol;
 use swarm_types::node::Node;
 
 use super::old::Swarm;
 use super::site::Site;
-use crate::command::service;
-use crate::command::settings;
 
 /// Time in which Docker's other hosts add the rules of its mesh, once a task runs.
 const MESH_DELAY: Duration = Duration::from_secs(3);

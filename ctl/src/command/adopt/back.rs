@@ -6,6 +6,7 @@ use http::Method;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{docker_api, output, registry};
+use swarm_ctl_cluster::service;
 
 use super::docker::Docker;
 use super::old::Swarm;
@@ -14,7 +15,6 @@ use super::plan::{belongs_to, in_both};
 use super::site::{Direction, Site};
 use super::switch::{remove, restore};
 use super::{Args, file, secrets};
-use crate::command::service;
 
 /// `client`: none if the user has stopped the containers of this cluster.
 pub(super) async fn run(args: &Args, swarm: &Swarm, docker: &Docker, client: Option<&Client>) -> Outcome {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_cluster::stack;
 
 use super::images::COPY_TAG;
 use super::old::Swarm;
-use crate::command::stack;
 
 pub(super) fn check_directory(directory: &Path) -> Outcome {
     let failed =

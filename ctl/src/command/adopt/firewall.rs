@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::StreamExt;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_cluster::network::firewall;
 use swarm_types::cluster::adoption;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::firewall_check::{CheckedPort, FirewallChange, FirewallCheck};
@@ -13,7 +14,6 @@ use swarm_types::node::{Node, NodeState};
 use super::docker::AT_ONCE;
 use super::old::{OldService, Swarm};
 use super::site::Facts;
-use crate::command::network::firewall;
 
 /// Bridges of Docker for containers with an overlay network, and for others.
 const GATEWAY_BRIDGE: &str = "docker_gwbridge";

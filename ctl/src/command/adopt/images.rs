@@ -9,6 +9,7 @@ use http::Method;
 use swarm_ctl_base::docker_api;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, registry};
+use swarm_ctl_cluster::service::registry_login;
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{
     GetImageRequest, ImageProgress, LoadImageHeader, LoadImageRequest, PullImageRequest, TagImageRequest,
@@ -22,7 +23,6 @@ use super::answer::Image;
 use super::docker::Docker;
 use super::plan::Plan;
 use super::site::Site;
-use crate::command::service::registry_login;
 
 /// Beginning of the tag of a registry's image that was copied from Docker. With its own tag it would take precedence over the
 /// registry in later deploys.

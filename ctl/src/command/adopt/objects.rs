@@ -3,6 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::stack::change::apply;
 use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::{
     ApplyResponse, CreateDataRequest, CreateNetworkRequest, CreateServiceRequest, CreateVolumeRequest,
@@ -14,7 +15,6 @@ use swarm_types::node::NodeSpec;
 use super::plan::{Plan, PlannedService};
 use super::site::Site;
 use crate::command::node;
-use crate::command::stack::change::apply;
 
 /// Creates all but secrets and services.
 pub(super) async fn copy(plan: &Plan<'_>, site: &Site<'_>) -> Outcome {

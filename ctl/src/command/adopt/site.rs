@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::StreamExt;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_cluster::settings;
+use swarm_ctl_cluster::stack;
 use swarm_proto::v1::{
     ListNodesRequest, ListOwnImagesRequest, ListOwnVolumesRequest, MeasureDirectoriesRequest,
 };
@@ -16,8 +18,7 @@ use super::docker::{AT_ONCE, Docker, HostAnswers, MEASURE_LIMIT};
 use super::firewall::{self, Firewalls};
 use super::old::Swarm;
 use super::plan::Source;
-use crate::command::settings;
-use crate::command::{node, stack};
+use crate::command::node;
 
 /// A host with a node of each cluster.
 #[derive(Debug, Clone, Default)]

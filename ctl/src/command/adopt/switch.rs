@@ -9,6 +9,9 @@ use clap::Parser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::progress::{self, Followed, Wait, WaitFlags};
+use swarm_ctl_cluster::service;
+use swarm_ctl_cluster::stack::change::apply;
 use swarm_proto::v1::RemoveServiceRequest;
 use swarm_proto::v1::cluster_change::Change;
 use swarm_types::meta::Annotations;
@@ -23,9 +26,6 @@ use super::plan::{Plan, belongs_to};
 use super::site::Site;
 use super::volumes::Imports;
 use super::{Args, adoption, objects, secrets};
-use crate::command::service;
-use crate::command::stack::change::apply;
-use crate::progress::{self, Followed, Wait, WaitFlags};
 
 /// Time between two checks of tasks.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -7,13 +7,13 @@ use futures::future::try_join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_cluster::stack;
 use swarm_proto::v1::{ImportOwnVolumeRequest, ImportOwnVolumeResponse, UseVolumeRequest};
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;
 
 use super::plan::Plan;
 use super::site::Site;
-use crate::command::stack;
 
 /// Interval between progress messages.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);

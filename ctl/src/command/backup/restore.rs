@@ -6,13 +6,13 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
 use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::object::Object;
 use swarm_proto::v1::{self, DataKind};
 
 use super::contents::Contents;
 use super::source::{self, KeyFlag};
-use crate::progress::{self, Wait, WaitFlags};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -141,7 +141,7 @@ async fn data(args: &Args, kind: &str, contents: &Contents, client: &Client) -> 
             let entry = control.get_data(request).await?.into_inner().entry.unwrap_or_default();
             let present = entry.object.and_then(|object| object.spec).unwrap_or_default();
             let request = change(of, present, spec).map_err(Failure::Refused)?;
-            output::line(&crate::command::data::update::send(client, request).await?.id);
+            output::line(&swarm_ctl_cluster::data::update::send(client, request).await?.id);
         }
         Err(status) if status.code() == tonic::Code::AlreadyExists => return Err(there(&status)),
         answer => output::line(&answer?.into_inner().id),

@@ -1,10 +1,10 @@
 //! Floating addresses and their holders, as results of `swarmctl check`.
 
+use swarm_ctl_cluster::address::summary;
 use swarm_proto::v1::AddressEntry;
 use swarm_proto::v1::address_entry::State;
 
 use super::finding::{Finding, NodeFacts, Verdict};
-use crate::command::address::summary;
 
 /// Returns a result for each address. Without a leader, `entries` are the last known state.
 pub(super) fn findings(entries: Vec<AddressEntry>, nodes: &[NodeFacts], has_leader: bool) -> Vec<Finding> {

@@ -7,6 +7,9 @@ use futures::future::join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::network::firewall;
+use swarm_ctl_cluster::service;
+use swarm_ctl_cluster::settings;
 use swarm_proto::v1::{self, ListNetworksRequest};
 use swarm_types::cluster::adoption::{self, AdoptedPort};
 use swarm_types::defaults::DOCKER_SOCKETS;
@@ -17,9 +20,6 @@ use swarm_types::node::{Node, NodeState};
 
 use super::finding::{Cluster, Finding, Verdict};
 use super::in_both::{InBoth, in_both};
-use crate::command::network::firewall;
-use crate::command::service;
-use crate::command::settings;
 
 /// Time limit for the notes about closed ports.
 const LIMIT: Duration = Duration::from_secs(5);

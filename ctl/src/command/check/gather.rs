@@ -7,6 +7,7 @@ use futures::future::join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_cluster::{address, domain, volume};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
@@ -19,7 +20,7 @@ use tonic::Code;
 
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
 use super::{balancer, docker, image, level, service};
-use crate::command::{address, backup, domain, node, volume};
+use crate::command::{backup, node};
 
 /// Time limit for slow checks, such as that of the backup target, while all nodes respond.
 const LONGEST: Duration = Duration::from_secs(40);

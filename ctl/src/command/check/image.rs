@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_ctl_base::client::Client;
+use swarm_ctl_cluster::service;
 use swarm_proto::v1::{ListImagesRequest, NodeImages};
 use swarm_types::image::name::is_same;
 
 use super::finding::{Finding, Verdict};
-use crate::command::service;
 
 /// Returns a finding for each such tag. Other checks report nodes that do not answer.
 pub(super) async fn findings(client: &Client) -> Vec<Finding> {

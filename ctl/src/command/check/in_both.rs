@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::Dockerd;
+use swarm_ctl_cluster::service;
 use swarm_types::cluster::adoption::{self, stack_of};
 use swarm_types::node::{Node, NodeState};
 use tokio::time::timeout;
 
 use crate::command::adopt::docker::{AT_ONCE, Docker};
-use crate::command::service;
 
 /// Time limit for the list of a host's containers.
 const LIST_LIMIT: Duration = Duration::from_secs(5);

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::dry_run::{self, Command};
 use swarm_ctl_flags::label;
 use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
 use swarm_stack::plan::Difference;
 use swarm_types::node::{Availability, Node, NodeSpec, Role};
 
 use super::volumes;
-use crate::command::dry_run::{self, Command};
 
 /// Time limit for a manager to leave the Raft group, which takes less than a second if the others keep a majority.
 const PATIENCE: Duration = Duration::from_secs(3);

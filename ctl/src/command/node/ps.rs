@@ -3,7 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Outcome, Several};
 
-use crate::command::task::listing::{self, TaskFlags};
+use swarm_ctl_cluster::task::listing::{self, TaskFlags};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -3,11 +3,11 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::dry_run::{self, Command};
 use swarm_proto::v1::RemoveNodeRequest;
 use swarm_types::node::{NodeState, Role};
 
 use super::volumes;
-use crate::command::dry_run::{self, Command};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -9,7 +9,7 @@ use swarm_ctl_base::output;
 use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
 use tonic::Code;
 
-use crate::command::volume;
+use swarm_ctl_cluster::volume;
 
 /// Change of a node that makes its tasks leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use swarm_ctl_base::endpoint::{Context, Contexts, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::text_file;
+use swarm_ctl_cluster::settings;
 use swarm_identity::credentials::Credentials;
 use swarm_proto::v1::{
     Cluster, GetClusterRequest, IssueAdminCertificateRequest, ListNodesRequest, UpdateClusterRequest,
@@ -14,7 +15,6 @@ use swarm_proto::v1::{
 use swarm_sys::error::chain;
 
 use crate::command::admin_cert;
-use crate::command::settings;
 
 /// Interval in which the nodes' progress is read.
 const PAUSE: Duration = Duration::from_millis(300);

@@ -6,7 +6,7 @@ use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 use swarm_proto::v1::{GetJoinTokensRequest, UpdateClusterRequest};
 
-use crate::command::settings;
+use swarm_ctl_cluster::settings;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -6,7 +6,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_proto::v1::{GetUnlockKeyRequest, UpdateClusterRequest};
 
-use crate::command::settings;
+use swarm_ctl_cluster::settings;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,12 +4,12 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_cluster::settings;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::cluster::adoption::AdoptedPort;
 
 use super::settings::Settings;
 use super::unlock_key;
-use crate::command::settings;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl update --task-history-limit 2")]

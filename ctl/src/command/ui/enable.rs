@@ -16,8 +16,8 @@ use swarm_types::network::port_source::PortSources;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::web::{self, ARGUMENTS, IMAGE, PORT, PROGRAM, SECRET, SERVICE, URL_FLAG};
 
-use crate::command::{domain, service};
-use crate::progress::{self, Wait, WaitFlags};
+use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
+use swarm_ctl_cluster::{domain, service};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -23,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
-use crate::command::service::history;
+use swarm_ctl_cluster::service::history;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "local")]

@@ -49,7 +49,7 @@ addEventListener("beforeunload", (event) => {
   if (drafts.peek().size > 0) event.preventDefault();
 });
 
-/** Returns the input of a command, which ctl/src/command/stack/upload.rs reads. */
+/** Returns the input of a command, which ctl/cluster/src/stack/upload.rs reads. */
 export function uploadOf({ text, additions: { env, variables, files, volumes } }: Draft): Uint8Array {
   const all = new Map(files);
   if (env.trim()) all.set(".env", contentOf(new TextEncoder().encode(env)));

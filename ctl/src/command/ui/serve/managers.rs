@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::command::service::history;
+use swarm_ctl_cluster::service::history;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);

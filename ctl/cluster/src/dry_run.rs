@@ -1,0 +1,211 @@
+//! `--dry-run`: shows the fields that a command would change, and the tasks that it would start and stop.
+//!
+//! The commands go to the managers in a call of its own, not with a flag in the real calls: a manager of an earlier
+//! release would ignore the flag, and carry them out.
+
+mod change;
+
+use serde_json::json;
+use swarm_proto::v1::cluster_change::Change;
+pub use swarm_proto::v1::dry_run_command::Command;
+use swarm_proto::v1::{
+    ApplyRequest, ClusterChange, DryRunCommand, DryRunRequest, DryRunResponse, DryRunStep,
+};
+use swarm_types::image::name::without_digest;
+use tonic::{Code, Status};
+
+pub use change::{name_versions, print_fields};
+
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+
+const COLUMNS: &[Column] = &[
+    Column { field: "Step", header: "STEP" },
+    Column { field: "Action", header: "ACTION" },
+    Column { field: "Name", header: "NAME" },
+    Column { field: "Node", header: "NODE" },
+    Column { field: "Image", header: "IMAGE" },
+    Column { field: "Reason", header: "REASON" },
+    Column { field: "Complete", header: "" },
+];
+/// Index of the column whose digests the table leaves out.
+const IMAGE: usize = 4;
+
+/// Flag for the format of the steps, beside a flag `dry_run`.
+#[derive(Debug, Default, clap::Args)]
+pub struct StepFormat {
+    /// Format of --dry-run: table, json, or a Go template of fields: Step, Action, Name, Node, Image, Reason, Complete
+    #[arg(long, value_name = "FORMAT", requires = "dry_run")]
+    format: Option<String>,
+}
+
+impl StepFormat {
+    /// Returns the format for a command whose own `--format` is `text` or `json`.
+    pub(crate) fn of_progress(format: &str) -> StepFormat {
+        StepFormat { format: (format == "json").then(|| format.to_owned()) }
+    }
+
+    /// True if the user has chosen a format. Standard output has only the steps then.
+    pub(crate) fn is_given(&self) -> bool {
+        self.format.is_some()
+    }
+}
+
+/// Returns the command for changes of one transaction.
+pub fn apply(changes: Vec<Change>) -> Command {
+    let changes = changes.into_iter().map(|change| ClusterChange { change: Some(change) }).collect();
+    of_request(ApplyRequest { changes, ..ApplyRequest::default() })
+}
+
+pub(crate) fn of_request(request: ApplyRequest) -> Command {
+    Command::Apply(ApplyRequest { dry_run: true, ..request })
+}
+
+/// Prints the changed fields, the warnings and the steps of the commands. Fails if the real ones would be refused.
+pub async fn run(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
+    let mut response = request(client, commands, true).await.map_err(failure)?;
+    Box::pin(change::print(client, std::mem::take(&mut response.changes))).await?;
+    output::warnings(&response.warnings);
+    print(&response, format)
+}
+
+/// Does the same as [`run`] for a command that has printed its changes.
+pub(crate) async fn run_without_changes(
+    client: &Client,
+    commands: Vec<Command>,
+    format: &StepFormat,
+) -> Outcome {
+    let response = request(client, commands, false).await.map_err(failure)?;
+    output::warnings(&response.warnings);
+    print(&response, format)
+}
+
+/// Prints the steps after the output of a command whose `--dry-run` also works with earlier releases.
+pub(crate) async fn append(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
+    match request(client, commands, false).await {
+        Ok(response) => {
+            if !format.is_given() {
+                output::line("");
+            }
+            print(&response, format)
+        }
+        // A script would take an empty output for a change without steps.
+        Err(status) if format.is_given() => Err(failure(status)),
+        Err(status) => without_steps(status),
+    }
+}
+
+/// Does the same as [`append`] on standard error, for a command whose output is a list that scripts read.
+pub async fn note(client: &Client, commands: Vec<Command>) -> Outcome {
+    match request(client, commands, false).await {
+        Ok(response) => {
+            output::note(text(&response, &StepFormat::default())?.trim_end());
+            warn_of_limit(&response);
+            Ok(())
+        }
+        Err(status) => without_steps(status),
+    }
+}
+
+/// Prints why there are no steps, unless the error is one of the real command.
+fn without_steps(status: Status) -> Outcome {
+    let why = match status.code() {
+        _ if is_unsupported(&status) => unsupported(&status),
+        Code::ResourceExhausted | Code::Internal => status.message().to_owned(),
+        _ => return Err(status.into()),
+    };
+    output::note(&format!("Note: tasks are not shown: {why}"));
+    Ok(())
+}
+
+fn failure(status: Status) -> Failure {
+    match is_unsupported(&status) {
+        true => {
+            Failure::Refused(format!("dry run failed, and nothing was changed: {}", unsupported(&status)))
+        }
+        false => status.into(),
+    }
+}
+
+async fn request(
+    client: &Client,
+    commands: Vec<Command>,
+    with_changes: bool,
+) -> Result<DryRunResponse, Status> {
+    let commands = commands.into_iter().map(|command| DryRunCommand { command: Some(command) }).collect();
+    let mut control = client.control();
+    Ok(Box::pin(control.dry_run(DryRunRequest { commands, with_changes })).await?.into_inner())
+}
+
+/// True for the answers of a manager that does not have the call, or does not allow it for this user.
+fn is_unsupported(status: &Status) -> bool {
+    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
+}
+
+fn unsupported(status: &Status) -> String {
+    let why = if status.message().is_empty() { status.code().description() } else { status.message() };
+    let needs = match status.code() {
+        Code::PermissionDenied => {
+            "permission for the real command; older managers also refuse a certificate that is limited to stacks"
+        }
+        _ => "managers on this release (`swarmctl node ls`)",
+    };
+    format!("the daemon rejected the request ({why}): a dry run of tasks requires {needs}")
+}
+
+fn print(response: &DryRunResponse, format: &StepFormat) -> Outcome {
+    response.notes.iter().for_each(|note| output::note(note));
+    output::text(&text(response, format)?);
+    warn_of_limit(response);
+    Ok(())
+}
+
+fn warn_of_limit(response: &DryRunResponse) {
+    if !response.is_complete {
+        output::warnings(&["the dry run has reached its limit: further steps may follow".to_owned()]);
+    }
+}
+
+fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
+    if response.steps.is_empty() && !format.is_given() {
+        return Ok(if response.is_complete {
+            "No task would start or stop.\n".into()
+        } else {
+            String::new()
+        });
+    }
+    let row = |step: &DryRunStep| {
+        let texts = [&step.action, &step.name, &step.node, &step.image, &step.reason];
+        let mut values = vec![json!(step.number)];
+        values.extend(texts.map(|text| json!(output::harmless(text))));
+        values.push(json!(response.is_complete));
+        let image = output::harmless(without_digest(&step.image));
+        Row { values, shown: Some((IMAGE, image)) }
+    };
+    let listing = Listing { columns: COLUMNS, rows: response.steps.iter().map(row).collect() };
+    Ok(listing.render(&Format { format: format.format.clone(), quiet: false })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_dry_run_shows_that_nothing_happens() {
+        let without_steps = |is_complete: bool, format: &str| {
+            let response = DryRunResponse { is_complete, ..DryRunResponse::default() };
+            text(&response, &StepFormat::of_progress(format)).unwrap()
+        };
+        assert_eq!(without_steps(true, "text"), "No task would start or stop.\n");
+        assert_eq!([without_steps(false, "text"), without_steps(true, "json")], ["", ""]);
+    }
+
+    #[test]
+    fn a_missing_permission_is_not_blamed_on_the_release() {
+        let blames_release = |status| unsupported(&status).contains("managers on this release");
+        assert!(!blames_release(tonic::Status::permission_denied("limited to stack shop")));
+        assert!(blames_release(tonic::Status::unimplemented("")));
+    }
+}

@@ -1,0 +1,111 @@
+//! `swarmctl image history`: lists the build steps of an image.
+
+use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
+use swarm_proto::v1::GetImageResponse;
+use swarm_types::time::Timestamp;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use swarm_ctl_container::image_node::{Nodes, with_image};
+
+/// Maximum length of a step's text in the table.
+const STEP: usize = 45;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    format: Format,
+    /// Do not truncate steps and IDs
+    #[arg(long)]
+    no_trunc: bool,
+    #[command(flatten)]
+    nodes: Nodes,
+    #[arg(value_name = "IMAGE")]
+    image: String,
+}
+
+const COLUMNS: &[Column] = &[
+    Column { field: "ID", header: "IMAGE" },
+    Column { field: "CreatedSince", header: "CREATED" },
+    Column { field: "CreatedBy", header: "CREATED BY" },
+    Column { field: "Size", header: "SIZE" },
+    Column { field: "Comment", header: "COMMENT" },
+    Column { field: "CreatedAt", header: "" },
+];
+
+pub async fn run(args: Args, client: &Client) -> Outcome {
+    let (_, image) = with_image(client, &args.nodes, &args.image).await?;
+    let listing = listing(&image, args.no_trunc, swarm_ctl_base::system::now());
+    output::text(&listing.render(&args.format)?);
+    Ok(())
+}
+
+/// Lists the steps, newest first, each with the size of its layer.
+fn listing(image: &GetImageResponse, whole: bool, now: Timestamp) -> Listing {
+    let config: Value = serde_json::from_slice(&image.config).unwrap_or_default();
+    let mut layers = image.layers.iter().map(|layer| layer.size_bytes);
+    let id = image.image.as_ref().map(|image| image.id.clone()).unwrap_or_default();
+    let id = if whole { id } else { id.trim_start_matches("sha256:").chars().take(12).collect() };
+    let steps = config.get("history").and_then(Value::as_array).cloned().unwrap_or_default();
+    let mut rows = Vec::new();
+    for step in &steps {
+        let text = |key: &str| step.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let is_empty = step.get("empty_layer").and_then(Value::as_bool).unwrap_or(false);
+        let size = if is_empty { 0 } else { layers.next().unwrap_or(0) };
+        let created_by = if whole { text("created_by") } else { human::cut(&text("created_by"), STEP) };
+        rows.push(Row {
+            shown: None,
+            values: vec![
+                json!("<missing>"),
+                json!(since(&text("created"), now)),
+                json!(created_by),
+                json!(human::size(size)),
+                json!(text("comment")),
+                json!(text("created")),
+            ],
+        });
+    }
+    if let Some(last) = rows.last_mut() {
+        last.values[0] = json!(id);
+    }
+    rows.reverse();
+    Listing { columns: COLUMNS, rows }
+}
+
+fn since(created: &str, now: Timestamp) -> String {
+    let at = OffsetDateTime::parse(created, &Rfc3339).ok().map(|at| at.unix_timestamp_nanos() / 1_000_000);
+    match at.and_then(|ms| u64::try_from(ms).ok()) {
+        Some(ms) => human::ago(Timestamp(ms), now),
+        None => "N/A".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{ImageInfo, ImageLayer};
+
+    use super::*;
+
+    #[test]
+    fn each_step_has_the_size_of_its_layer() {
+        let config = json!({ "history": [
+            { "created": "1970-01-01T00:00:00Z", "created_by": "COPY a b" },
+            { "created": "1970-01-01T00:00:00Z", "created_by": "CMD [\"a\"]", "empty_layer": true },
+            { "created_by": "RUN x" },
+        ]});
+        let layer = |size_bytes| ImageLayer { size_bytes, ..ImageLayer::default() };
+        let image = GetImageResponse {
+            image: Some(ImageInfo { id: "sha256:0123456789abcdef".into(), ..ImageInfo::default() }),
+            config: config.to_string().into(),
+            layers: vec![layer(1000), layer(2000)],
+            ..GetImageResponse::default()
+        };
+        let format = Format { format: Some("{{.ID}} {{.CreatedBy}} {{.Size}}".into()), quiet: false };
+        let text = listing(&image, false, Timestamp(7_200_000)).render(&format).unwrap();
+        assert_eq!(text, "0123456789ab RUN x 2kB\n<missing> CMD [\"a\"] 0B\n<missing> COPY a b 1kB\n");
+    }
+}

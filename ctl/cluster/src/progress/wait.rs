@@ -1,0 +1,36 @@
+//! The change of a service that a command waits for.
+
+use std::time::Duration;
+
+use swarm_types::service::{Service, UpdateState, UpdateStatus};
+use swarm_types::time::Timestamp;
+
+/// The change to wait for.
+#[derive(Debug, Clone, Default)]
+pub struct Wait {
+    /// True if the command has created the service.
+    pub is_new: bool,
+    /// Least time for which the tasks of a new service may keep ending, once the other services have settled.
+    pub patience: Duration,
+    /// True if the change belongs to a deploy, which advises `stack rollback` if it fails.
+    pub is_undone_with_stack: bool,
+    /// True if the command has started a rollback.
+    pub rollback: bool,
+    /// Status of the previous update, which must not be mistaken for this one's.
+    pub before: Option<UpdateStatus>,
+    /// Time, by this machine's clock, at which the command found that the service needs no change; none if it changes
+    /// the service.
+    pub unchanged_at: Option<Timestamp>,
+}
+
+impl Wait {
+    /// Returns the wait for a service that the command leaves as it is. Only its tasks count, unless some are missing
+    /// because its last update is paused.
+    pub(crate) fn unchanged(service: &Service, now: Timestamp) -> Wait {
+        let is_paused = |status: &&UpdateStatus| {
+            matches!(status.state, UpdateState::Paused | UpdateState::RollbackPaused)
+        };
+        let before = service.update_status.as_ref().filter(|status| !is_paused(status)).cloned();
+        Wait { before, unchanged_at: Some(now), ..Wait::default() }
+    }
+}
