@@ -4,7 +4,6 @@
 mod command;
 mod docker_line;
 mod help;
-mod host;
 mod parse;
 
 use std::ffi::OsString;

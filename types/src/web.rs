@@ -1,7 +1,7 @@
 //! The web interface as a service of the cluster, and the logins of its users.
 //!
 //! Submodule: `sso.rs`. In other crates: `manager/core/src/web.rs`, `manager/server/src/web.rs`, `worker/runtime/src/executor/web.rs`,
-//! `node/src/web_sockets.rs`, `ctl/src/command/ui.rs`, `web`.
+//! `node/src/web_sockets.rs`, `ctl/admin/src/ui.rs`, `web`.
 
 pub mod sso;
 

@@ -7,7 +7,7 @@ use clap_complete::Shell;
 use swarm_ctl_cluster::events;
 use swarm_gateway_model::filter::{container, data, image, network, node, prune, service, task, volume};
 
-use super::admin_cert;
+use swarm_ctl_admin::admin_cert;
 
 const NAMES: &str = include_str!("completion/names.bash");
 

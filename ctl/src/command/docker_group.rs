@@ -11,7 +11,7 @@ use swarm_ctl_docker::{ContainerCommand, ContainerLong, ContainerShort, run_cont
 use swarm_ctl_docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
 use swarm_types::data::DataKind;
 
-use super::{context, node, swarm};
+use swarm_ctl_admin::{context, node, swarm};
 
 /// All of Docker's commands.
 #[derive(Debug, Subcommand)]

@@ -2,13 +2,8 @@
 
 #[cfg(test)]
 mod accepted;
-mod admin_cert;
 mod adopt;
-mod alert;
-mod backup;
-mod check;
 mod completion;
-mod context;
 mod dev;
 mod docker_group;
 #[cfg(test)]
@@ -16,9 +11,7 @@ mod dry_run_tests;
 #[cfg(test)]
 mod effect;
 mod image_group;
-mod info;
 mod man;
-mod node;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
@@ -26,15 +19,22 @@ mod refused;
 #[cfg(test)]
 mod remedy;
 pub(crate) mod similar_name;
-mod swarm;
 mod system;
-mod ui;
-mod upgrade;
-mod version;
 
 use std::ffi::OsString;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use swarm_ctl_admin::admin_cert;
+use swarm_ctl_admin::alert;
+use swarm_ctl_admin::backup;
+use swarm_ctl_admin::check;
+use swarm_ctl_admin::context;
+use swarm_ctl_admin::info;
+use swarm_ctl_admin::node;
+use swarm_ctl_admin::swarm;
+use swarm_ctl_admin::ui;
+use swarm_ctl_admin::upgrade;
+use swarm_ctl_admin::version;
 use swarm_ctl_cluster::address;
 use swarm_ctl_cluster::data;
 use swarm_ctl_cluster::domain;

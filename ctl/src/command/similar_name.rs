@@ -9,7 +9,7 @@ use swarm_ctl_base::output;
 use swarm_ctl_cluster::service;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest};
 
-use super::node;
+use swarm_ctl_admin::node;
 
 /// Time for which the exit of a failed command may be delayed.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -20,7 +20,7 @@ use swarm_ctl_container::image_node::{Nodes, chosen};
 use swarm_ctl_docker::system as docker;
 use swarm_proto::v1::{DiskUsage, GetDiskUsageRequest};
 
-use super::info;
+use swarm_ctl_admin::info;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SystemCommand {

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use http::Method;
+use swarm_ctl_admin::dockerd::Docker;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{docker_api, output, registry};
 use swarm_ctl_cluster::service;
 
-use super::docker::Docker;
 use super::old::Swarm;
 use super::plan::back::{self, MissingImages};
 use super::plan::{belongs_to, in_both};

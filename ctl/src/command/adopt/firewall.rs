@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt;
+use swarm_ctl_admin::dockerd::AT_ONCE;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_cluster::network::firewall;
@@ -11,7 +12,6 @@ use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::firewall_check::{CheckedPort, FirewallChange, FirewallCheck};
 use swarm_types::node::{Node, NodeState};
 
-use super::docker::AT_ONCE;
 use super::old::{OldService, Swarm};
 use super::site::Facts;
 

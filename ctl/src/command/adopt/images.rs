@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 use futures::StreamExt;
 use futures::future::join_all;
 use http::Method;
+use swarm_ctl_admin::dockerd::Docker;
+use swarm_ctl_admin::dockerd::answer::Image;
 use swarm_ctl_base::docker_api;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, registry};
@@ -19,8 +21,6 @@ use swarm_types::image::name::{ImageName, digest_in, without_digest};
 use swarm_types::node::{Node, NodeState};
 use tonic::Streaming;
 
-use super::answer::Image;
-use super::docker::Docker;
 use super::plan::Plan;
 use super::site::Site;
 

@@ -6,9 +6,7 @@
 //! continue it. `adoption` records in this cluster what must outlast the move.
 
 mod adoption;
-mod answer;
 mod back;
-pub(crate) mod docker;
 mod file;
 mod firewall;
 mod images;
@@ -28,13 +26,14 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_ctl_admin::dockerd;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_types::defaults::DOCKER_SOCKETS;
 
-use docker::Docker;
+use dockerd::Docker;
 use old::Swarm;
 use plan::{Choices, Plan};
 use site::{Direction, Facts, Site};

@@ -1,5 +1,6 @@
 //! Creates the node labels, networks, volumes, configs and services of a plan in this cluster.
 
+use swarm_ctl_admin::node;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
@@ -14,7 +15,6 @@ use swarm_types::node::NodeSpec;
 
 use super::plan::{Plan, PlannedService};
 use super::site::Site;
-use crate::command::node;
 
 /// Creates all but secrets and services.
 pub(super) async fn copy(plan: &Plan<'_>, site: &Site<'_>) -> Outcome {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarm_ctl_admin::dockerd::SwarmAnswers;
+use swarm_ctl_admin::dockerd::answer::{self, Network, Task, TaskState, Verbatim};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::request::service;
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_types::network::endpoint::{Port, Protocol, PublishMode};
 use swarm_types::node::{Availability, Node, NodeState, Role};
 
-use super::answer::{self, Network, Task, TaskState, Verbatim};
-use super::docker::SwarmAnswers;
 use super::secrets::HELPER;
 
 /// Label of a stopped service, with its [`Record`]. It is written in the same update that stops the service.

@@ -13,6 +13,7 @@ mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_ctl_admin::dockerd::answer::Container;
 use swarm_stack::plan::is_of;
 use swarm_types::container::MountKind;
 use swarm_types::data::{DataKind, DataSpec};
@@ -21,7 +22,6 @@ use swarm_types::network::NetworkSpec;
 use swarm_types::service::ServiceSpec;
 use swarm_types::volume::VolumeSpec;
 
-use super::answer::Container;
 use super::old::{OldService, Stage, Swarm};
 use super::site::Facts;
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use serde_json::{Value, json};
+use swarm_ctl_admin::dockerd::Docker;
+use swarm_ctl_admin::dockerd::answer::{Exec, Image, TaskState};
 use swarm_ctl_base::docker_api::{self, Frames};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
@@ -15,8 +17,6 @@ use swarm_types::node::{Availability, NodeState};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep};
 
-use super::answer::{Exec, Image, TaskState};
-use super::docker::Docker;
 use super::objects::put_data;
 use super::old::Swarm;
 use super::plan::{Plan, PlannedData};

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
+use swarm_ctl_admin::dockerd::{AT_ONCE, Docker, HostAnswers, MEASURE_LIMIT};
+use swarm_ctl_admin::node;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_cluster::settings;
@@ -14,11 +16,9 @@ use swarm_stack::plan::Cluster;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::{Node, NodeState};
 
-use super::docker::{AT_ONCE, Docker, HostAnswers, MEASURE_LIMIT};
 use super::firewall::{self, Firewalls};
 use super::old::Swarm;
 use super::plan::Source;
-use crate::command::node;
 
 /// A host with a node of each cluster.
 #[derive(Debug, Clone, Default)]

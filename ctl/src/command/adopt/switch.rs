@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Parser;
+use swarm_ctl_admin::dockerd::Docker;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
@@ -20,7 +21,6 @@ use swarm_types::service::{Mode, Service};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::docker::Docker;
 use super::old::{OldService, Stage, Swarm};
 use super::plan::{Plan, belongs_to};
 use super::site::Site;

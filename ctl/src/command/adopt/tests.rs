@@ -5,13 +5,13 @@ mod checks;
 
 use expect_test::expect;
 use serde_json::{Value, json};
+use swarm_ctl_admin::dockerd::answer::{self, Container, Image, Mount};
+use swarm_ctl_admin::dockerd::{HostAnswers, SwarmAnswers};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::{Follow, MountKind};
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 
-use super::answer::{self, Container, Image, Mount};
-use super::docker::{HostAnswers, SwarmAnswers};
 use super::images::{name_of_copy, pinned};
 use super::old::{OldService, Stage, Swarm, items, text};
 use super::plan::{Choices, Plan, plan};

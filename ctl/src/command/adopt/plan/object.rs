@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_admin::dockerd::answer::{Data, Network, Verbatim};
 use swarm_gateway_model::request::{data, network};
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_types::data::DataKind;
 use swarm_types::network::NetworkSpec;
 use swarm_types::valid;
 
-use super::super::answer::{Data, Network, Verbatim};
 use super::super::old::items;
 use super::{Plan, PlannedData, World};
 

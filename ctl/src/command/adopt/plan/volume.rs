@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_ctl_admin::dockerd::answer::{Container, Mount, Volume};
 use swarm_types::container::{Follow, MountKind, VolumeMount};
 use swarm_types::meta::Annotations;
 use swarm_types::service::Mode;
 use swarm_types::valid;
 use swarm_types::volume::VolumeSpec;
 
-use super::super::answer::{Container, Mount, Volume};
 use super::service::last_hosts;
 use super::{Plan, PlannedService, PlannedVolume, Source, World};
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use serde_json::Value;
+use swarm_ctl_admin::dockerd::Docker;
+use swarm_ctl_admin::dockerd::answer::{Service, Task, TaskState};
 use swarm_ctl_base::client::UPDATE_TRIES;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_types::node::NodeState;
 use tokio::time::{Instant, sleep};
 
-use super::super::answer::{Service, Task, TaskState};
-use super::super::docker::Docker;
 use super::super::old::{OldService, Stage, Swarm, running};
 use super::super::plan::Plan;
 use super::super::site::Site;

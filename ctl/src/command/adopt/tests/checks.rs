@@ -1,11 +1,11 @@
 //! What both directions check before they stop anything.
 
 use serde_json::{Value, json};
+use swarm_ctl_admin::dockerd::answer::{Container, Mount};
 use swarm_types::domain::Domain;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::service::Service;
 
-use super::super::answer::{Container, Mount};
 use super::super::firewall::{Change, Effect};
 use super::super::old::Stage;
 use super::super::plan::back::{self, MissingImages};

@@ -1,0 +1,232 @@
+//! `swarmctl admin-cert NAME -o FILE`: creates a certificate for access from another machine.
+
+mod ls;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use swarm_identity::credentials::{Credentials, certs_to_pem, key_to_pem};
+use swarm_identity::csr::NodeKey;
+use swarm_proto::v1::{
+    GetClusterRequest, GetClusterResponse, IssueAdminCertificateRequest, ListNodesRequest,
+    UpdateClusterRequest,
+};
+use swarm_sys::error::chain;
+use swarm_types::rights::{LEVEL, Rights, UserRole};
+
+pub use ls::FILTERS;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{self, Globals};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::Format;
+use swarm_ctl_base::own_certificate;
+
+/// Prefix of the line with the managers' addresses in the certificate file.
+pub(crate) const ENDPOINT_LINE: &str = "# swarm-endpoint: ";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: swarmctl admin-cert alice -o alice.pem, then on alice's machine:\n\
+             swarmctl context import prod alice.pem && swarmctl context use prod\n\
+             To deploy one stack only: swarmctl admin-cert ci --role operator --stack shop -o ci.pem\n\
+             To list certificates and their expiry: swarmctl admin-cert --ls\n\
+             If the file has leaked: swarmctl admin-cert --revoke alice")]
+pub struct Args {
+    /// Name of the user to issue the certificate to
+    #[arg(required_unless_present_any = ["revoke", "ls"])]
+    name: Option<String>,
+    /// Output file, readable only by you
+    #[arg(short, long, value_name = "FILE", required_unless_present_any = ["revoke", "docker", "ls"])]
+    output: Option<PathBuf>,
+    /// Write the certificate for Docker clients to this directory instead: ca.pem, cert.pem and key.pem
+    #[arg(long, value_name = "DIR", conflicts_with = "output")]
+    docker: Option<PathBuf>,
+    /// Revoke all certificates issued for NAME so far, and close their open sessions
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "output", "docker", "ttl"])]
+    revoke: Option<String>,
+    /// Validity period [default: same as node certificates]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = swarm_ctl_flags::duration::parse)]
+    ttl: Option<Duration>,
+    /// A viewer reads lists, states and logs; an operator also deploys and runs commands in containers; an admin also
+    /// manages nodes, users, keys and backups [default: admin]
+    #[arg(long, value_parser = ["viewer", "operator", "admin"], conflicts_with_all = ["revoke", "ls"])]
+    role: Option<String>,
+    /// Restrict a viewer or operator to this stack, without host access; may be repeated
+    #[arg(long, value_name = "STACK", requires = "role")]
+    stack: Vec<String>,
+    /// Deny an operator `exec`, `cp` and `port-forward`, which can expose secrets
+    #[arg(long, requires = "role")]
+    no_exec: bool,
+    /// List the issued certificates, with their expiry and last use
+    #[arg(long, conflicts_with_all = ["name", "output", "docker", "revoke", "ttl"])]
+    ls: bool,
+    /// With --ls: only certificates that match: client (swarmctl or docker) or name
+    #[arg(short, long, value_name = "KEY=VALUE", requires = "ls")]
+    filter: Vec<String>,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub async fn run(args: Args, globals: &Globals) -> Outcome {
+    if args.ls {
+        return ls::run(&args.filter, &args.format, &Client::connect(globals).await?).await;
+    }
+    if args.format.format.is_some() || args.format.quiet {
+        return Err(Failure::Usage("--format and --quiet require --ls".into()));
+    }
+    if let Some(name) = args.revoke {
+        return revoke(name, globals).await;
+    }
+    let Some(name) = args.name else {
+        return Err(Failure::Usage("a user name and an output file are required: NAME -o FILE".into()));
+    };
+    let role = args.role.as_deref().map_or(Ok(UserRole::Admin), str::parse);
+    let rights = role.and_then(|role| Rights::new(role, args.no_exec, args.stack.into_iter().collect()));
+    let rights = rights.map_err(|e| Failure::Usage(e.to_string()))?;
+    let ttl_ms = args.ttl.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX));
+    let request = IssueAdminCertificateRequest {
+        name,
+        ttl_ms,
+        for_docker: args.docker.is_some(),
+        rights: rights.to_string(),
+        ..Default::default()
+    };
+    let client = Client::connect(globals).await?;
+    if rights.is_limited() {
+        check_managers(&client).await?;
+    }
+    let (credentials, addrs) = issue(request, &client).await?;
+    if !credentials.identity().is_ok_and(|identity| identity.rights == rights) {
+        return Err(too_old("the leader"));
+    }
+    let grants = grants(&rights);
+    match (args.output, args.docker) {
+        (Some(file), _) => write(&credentials, &addrs, &file, &grants),
+        (None, Some(dir)) => write_for_docker(&credentials, &addrs, &dir, &grants),
+        (None, None) => Err(Failure::Usage("an output file is required: use -o FILE".into())),
+    }
+}
+
+/// Fails if a manager is of a release without roles. As the leader, it would issue and list the certificate of an admin.
+async fn check_managers(client: &Client) -> Outcome {
+    let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let managers = nodes.into_iter().filter(|entry| entry.manager.is_some());
+    let mut descriptions = managers.filter_map(|entry| entry.node?.description);
+    match descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < LEVEL) {
+        Some(old) => Err(too_old(&format!("manager {}", old.hostname))),
+        None => Ok(()),
+    }
+}
+
+fn too_old(manager: &str) -> Failure {
+    Failure::Refused(format!(
+        "create a certificate with a role: {manager} runs a release that does not support roles: {}",
+        swarm_ctl_base::level::UPGRADE_MANAGERS
+    ))
+}
+
+fn grants(rights: &Rights) -> String {
+    if rights.is_limited() {
+        format!("the permissions `{rights}`")
+    } else {
+        "full control of the cluster".into()
+    }
+}
+
+async fn revoke(name: String, globals: &Globals) -> Outcome {
+    let request = UpdateClusterRequest { revoke_admin: name.clone(), ..UpdateClusterRequest::default() };
+    let client = Client::connect(globals).await?;
+    let row = swarm_proto::level::TABLE.iter().filter(|row| row.name == "Cluster.revoked_admins");
+    Box::pin(swarm_ctl_base::level::check(&client, row.collect())).await?;
+    let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
+    client.control().update_cluster(request).await?;
+    // Fails if the caller's own certificate was revoked.
+    let cluster = client.control().get_cluster(GetClusterRequest {}).await;
+    let sessions = match cluster {
+        Ok(answer) if !answer.get_ref().lists_admin_certificates => {
+            ". Open sessions continue, because the leader runs an older release: restart swarmd on all managers to end them"
+        }
+        Ok(_) | Err(_) => ", and their open sessions are closed.",
+    };
+    output::line(&format!("All certificates issued for {name} so far are revoked{sessions}"));
+    if let Some(warning) = before.ok().and_then(|before| unlisted(&name, &before)) {
+        output::warnings(&[warning]);
+    }
+    Ok(())
+}
+
+/// Returns a warning if no certificate with this name is listed, as after a typo. It is no error: certificates of former releases
+/// are listed only after their next use.
+fn unlisted(name: &str, answer: &GetClusterResponse) -> Option<String> {
+    let cluster = answer.cluster.as_ref().filter(|_| answer.lists_admin_certificates)?;
+    let is_listed = cluster.admin_certificates.values().any(|one| one.name == name);
+    (!is_listed).then(|| {
+        format!(
+            "no certificate was listed for {name}: run `swarmctl admin-cert --ls` to see who still has access"
+        )
+    })
+}
+
+/// Requests a certificate for a new key. Returns it with the managers' addresses.
+pub(crate) async fn issue(
+    request: IssueAdminCertificateRequest,
+    client: &Client,
+) -> Outcome<(Credentials, Vec<String>)> {
+    let failed = |why: String| Failure::Refused(format!("create a certificate: {why}"));
+    let key = NodeKey::generate().map_err(|e| failed(chain(&e)))?;
+    let csr = key.request().map_err(|e| failed(chain(&e)))?.into();
+    let request = IssueAdminCertificateRequest { csr, ..request };
+    let answer = client.control().issue_admin_certificate(request).await?.into_inner();
+    let credentials = own_certificate::complete(key, &answer).map_err(failed)?;
+    Ok((credentials, answer.manager_addrs))
+}
+
+fn write(credentials: &Credentials, addrs: &[String], file: &Path, grants: &str) -> Outcome {
+    let urls: Vec<_> = addrs.iter().map(|addr| format!("tcp://{addr}")).collect();
+    let text = format!("{ENDPOINT_LINE}{}\n{}", urls.join(","), credentials.to_pem());
+    endpoint::put(file, text.as_bytes())?;
+    let file = file.display();
+    output::line(&format!("Wrote {file}. It grants {grants}. On the other machine, run:\n"));
+    output::line(&format!("    swarmctl context import NAME {file} && swarmctl context use NAME"));
+    Ok(())
+}
+
+/// Writes the files that Docker's clients expect in DOCKER_CERT_PATH.
+fn write_for_docker(credentials: &Credentials, addrs: &[String], dir: &Path, grants: &str) -> Outcome {
+    for (name, text) in [
+        ("ca.pem", certs_to_pem(&credentials.roots)),
+        ("cert.pem", certs_to_pem(&credentials.chain)),
+        ("key.pem", key_to_pem(&credentials.key)),
+    ] {
+        endpoint::put(&dir.join(name), text.as_bytes())?;
+    }
+    let dir = std::path::absolute(dir).map_err(|e| Failure::io("get the current directory", &e))?;
+    output::line(&format!(
+        "Wrote ca.pem, cert.pem and key.pem. These files grant {grants}. For Docker clients:\n"
+    ));
+    output::line(&format!(
+        "    export DOCKER_HOST=tcp://{}",
+        addrs.first().map_or("MANAGER:2377", String::as_str)
+    ));
+    output::line(&format!("    export DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH='{}'", dir.display()));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{AdminCertificate, Cluster};
+
+    use super::*;
+
+    #[test]
+    fn a_typo_in_the_revoked_name_is_a_warning() {
+        let alice = AdminCertificate { name: "alice".into(), ..Default::default() };
+        let cluster = Cluster { admin_certificates: [("1".to_owned(), alice)].into(), ..Default::default() };
+        let mut answer =
+            GetClusterResponse { cluster: Some(cluster), lists_admin_certificates: true, level: None };
+        assert_eq!(unlisted("alice", &answer), None);
+        assert!(unlisted("alcie", &answer).unwrap().starts_with("no certificate was listed for alcie"));
+        answer.lists_admin_certificates = false;
+        assert_eq!(unlisted("alcie", &answer), None, "a leader of a former release has no list");
+    }
+}

@@ -1,0 +1,110 @@
+//! `swarmctl admin-cert --ls`: lists the valid certificates of admins.
+
+use serde_json::json;
+use swarm_gateway_model::filter::Filters;
+use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
+use swarm_types::time::Timestamp;
+
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::{self, human};
+
+const COLUMNS: &[Column] = &[
+    Column { field: "Name", header: "NAME" },
+    Column { field: "Client", header: "CLIENT" },
+    Column { field: "Expires", header: "EXPIRES" },
+    Column { field: "LastUsed", header: "LAST USED" },
+    Column { field: "Rights", header: "RIGHTS" },
+    Column { field: "Issued", header: "" },
+    Column { field: "Renewed", header: "" },
+    Column { field: "Serial", header: "" },
+];
+pub const FILTERS: &[&str] = &["client", "name"];
+const CLIENTS: &[&str] = &["swarmctl", "docker"];
+
+pub(super) async fn run(filters: &[String], format: &Format, client: &Client) -> Outcome {
+    let filters = Filters::from_flags(filters, FILTERS)?;
+    filters.one_of("client", CLIENTS)?;
+    let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
+    if !answer.lists_admin_certificates {
+        return Err(Failure::Refused(format!(
+            "list admin certificates: the leader runs an older release that cannot list them: {}",
+            swarm_ctl_base::level::UPGRADE_MANAGERS
+        )));
+    }
+    let all = answer.cluster.unwrap_or_default().admin_certificates;
+    output::text(&listing(all, &filters, swarm_ctl_base::system::now()).render(format)?);
+    Ok(())
+}
+
+fn listing(
+    all: impl IntoIterator<Item = (String, AdminCertificate)>,
+    filters: &Filters,
+    now: Timestamp,
+) -> Listing {
+    let client = |one: &AdminCertificate| CLIENTS[usize::from(one.is_for_docker)];
+    let fits = |one: &AdminCertificate| {
+        one.expires_ms > now.as_millis()
+            && filters.begins("name", &one.name)
+            && filters.word("client", client(one))
+    };
+    let mut all: Vec<_> = all.into_iter().filter(|(_, one)| fits(one)).collect();
+    all.sort_by(|(_, a), (_, b)| (&a.name, a.expires_ms).cmp(&(&b.name, b.expires_ms)));
+    let row = |(serial, one): (String, AdminCertificate)| {
+        let (used, time) = (Timestamp(one.used_ms), |ms| Timestamp(ms).to_string());
+        let (last, shown) = match used.is_zero() {
+            true => (String::new(), "never".to_owned()),
+            false => (used.to_string(), human::ago(used, now)),
+        };
+        let is_renewed = !one.is_temporary && !one.is_for_docker;
+        let rights = if one.rights.is_empty() { "admin" } else { one.rights.as_str() };
+        let values = vec![
+            json!(one.name),
+            json!(client(&one)),
+            json!(time(one.expires_ms)),
+            json!(last),
+            json!(rights),
+            json!(time(one.issued_ms)),
+            json!(is_renewed),
+            json!(serial),
+        ];
+        Row { values, shown: Some((3, shown)) }
+    };
+    Listing { columns: COLUMNS, rows: all.into_iter().map(row).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn who_has_access_is_listed_with_the_last_use() {
+        let now = Timestamp(1_790_000_000_000);
+        let one = |name: &str, hours: u64, used: u64, is_for_docker| {
+            let (expires_ms, used_ms) = (now.as_millis() + hours * 3_600_000, used);
+            AdminCertificate { name: name.into(), expires_ms, used_ms, is_for_docker, ..Default::default() }
+        };
+        let all = [
+            ("3".to_owned(), AdminCertificate { rights: "viewer".into(), ..one("ci", 24, 0, true) }),
+            ("2".to_owned(), one("alice", 48, now.as_millis() - 7_200_000, false)),
+            ("1".to_owned(), AdminCertificate { name: "gone".into(), ..Default::default() }),
+        ];
+        let shown = |filter: &[&str], format: Option<&str>| {
+            let filter: Vec<String> = filter.iter().map(ToString::to_string).collect();
+            let filters = Filters::from_flags(&filter, FILTERS).unwrap();
+            let format = Format { format: format.map(str::to_owned), quiet: false };
+            listing(all.clone(), &filters, now).render(&format).unwrap()
+        };
+        expect![[r#"
+            NAME      CLIENT     EXPIRES                    LAST USED     RIGHTS
+            alice     swarmctl   2026-09-23T14:13:20.000Z   2 hours ago   admin
+            ci        docker     2026-09-22T14:13:20.000Z   never         viewer
+        "#]]
+        .assert_eq(&shown(&[], None));
+        assert_eq!(shown(&["client=docker"], Some("{{.Name}} {{.Renewed}}")), "ci false\n");
+        assert_eq!(shown(&["name=al"], Some("{{.Name}} {{.Renewed}}")), "alice true\n");
+    }
+}

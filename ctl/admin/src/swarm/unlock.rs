@@ -1,0 +1,32 @@
+//! `swarmctl unlock`: gives a restarted manager the key for its own keys.
+
+use swarm_proto::v1::{InfoRequest, UnlockRequest};
+
+use swarm_ctl_base::client::{Client, on_this_machine};
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::prompt;
+
+pub async fn run(globals: &Globals) -> Outcome {
+    let client = Client::connect(globals).await?;
+    let info = client.local().info(InfoRequest {}).await?.into_inner();
+    // Before the user enters the key.
+    match info.state.as_str() {
+        "locked" => {}
+        "inactive" => return Err(Failure::Refused("This node is not part of a swarm".into())),
+        _ => return Err(Failure::Refused("swarm is not locked".into())),
+    }
+    let key = match prompt::hidden("Enter unlock key: ") {
+        Some(answer) => answer?,
+        None => prompt::ask("")?,
+    };
+    // A file of Windows begins with a byte order mark.
+    let key = key.trim_start_matches('\u{feff}').trim();
+    if key.is_empty() {
+        return Err(Failure::Refused(
+            "no key was given: `swarmctl unlock-key` shows it on a manager that is unlocked".into(),
+        ));
+    }
+    let request = UnlockRequest { unlock_key: key.to_owned() };
+    on_this_machine(client.local().unlock(request).await).map(drop)
+}

@@ -1,0 +1,328 @@
+//! `swarmctl upgrade`: replaces the programs of the nodes over ssh, one node after the other.
+//!
+//! The order and the conditions for going on are decided by `swarm_types::cluster::upgrade`. The programs come over ssh and not
+//! over the cluster's own connections, so that an admin's certificate alone cannot change programs of a machine.
+
+mod node;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::{Contexts, Globals};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::ssh::Destination;
+use swarm_ctl_cluster::{dry_run, volume};
+use swarm_proto::v1;
+use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
+use swarm_types::cluster::version::is_older;
+use swarm_types::node::{Node, NodeState, Role};
+use tokio::time::{Instant, sleep};
+
+use crate::remote::install::Installed;
+use crate::remote::package::Release;
+use node::Target;
+
+/// Interval at which the cluster is looked at while it recovers.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Workers are upgraded first and the leader last. Each node is upgraded once the previous one is ready and all services \
+                        run; containers keep running. Stops at the first error; run it again to resume.\n\
+                        Nodes that were added with `join --ssh` have a known SSH address. For others: --ssh NODE=USER@HOST\n\
+                        Example: swarmctl upgrade --dry-run dist/swarmd_0.2.0_amd64.deb"
+)]
+pub struct Args {
+    /// Only show the order, the versions, what would be installed, and the tasks that would start or stop
+    #[arg(long)]
+    dry_run: bool,
+    /// Allow installing a version older than the node's. It may be unable to read newer data
+    #[arg(long)]
+    downgrade: bool,
+    /// Skip this node; may be repeated
+    #[arg(long, value_name = "NODE")]
+    skip: Vec<String>,
+    /// SSH address of a node: NODE=[USER@]HOST[:PORT]; saved in the context
+    #[arg(long, value_name = "NODE=HOST")]
+    ssh: Vec<String>,
+    /// SSH option in ssh_config format, for the nodes of --ssh; may be repeated
+    #[arg(long = "ssh-option", value_name = "NAME=VALUE", requires = "ssh", allow_hyphen_values = true)]
+    ssh_options: Vec<String>,
+    /// Format of --dry-run: table, json, or a Go template of fields: Node, Role, From, To, Package
+    #[arg(long, value_name = "FORMAT", requires = "dry_run")]
+    format: Option<String>,
+    /// A package from `cargo xtask dist`, a directory of packages, or the URL of either; each node gets the package type that it already uses
+    #[arg(value_name = "FILE|URL")]
+    file: String,
+}
+
+const COLUMNS: &[Column] = &[
+    Column { field: "Node", header: "NODE" },
+    Column { field: "Role", header: "ROLE" },
+    Column { field: "From", header: "FROM" },
+    Column { field: "To", header: "TO" },
+    Column { field: "Package", header: "PACKAGE" },
+];
+
+/// Prints what changes for services when the managers are upgraded.
+async fn print_notes(globals: &Globals) -> Outcome {
+    let client = Client::connect(globals).await?;
+    volume::unchosen::print(&client).await?;
+    swarm_ctl_cluster::domain::closing::print(&client).await
+}
+
+/// Fails if the upgrade would hide that the state of a manager lacks settings.
+async fn check_levels(globals: &Globals, chosen: &[&Member]) -> Outcome {
+    let older = swarm_ctl_base::level::list_older_managers(&Client::connect(globals).await?).await?;
+    let is_chosen = |id| chosen.iter().any(|member| member.id == id);
+    let Some(old) = older.iter().find(|old| old.is_too_old() && is_chosen(old.node.id)) else {
+        return Ok(());
+    };
+    let name = old.node.display_name();
+    Err(Failure::Refused(format!(
+        "manager {name} is older than the cluster's settings, so its copy of the state may be incomplete, and an upgrade \
+         does not repair it: run `swarmctl node demote {name}`, upgrade, then promote it again"
+    )))
+}
+
+pub async fn run(args: Args, globals: &Globals) -> Outcome {
+    let release = Release::open(&args.file).await?;
+    let now = look(globals).await?;
+    print_notes(globals).await?;
+    let skipped = references(&now.members, &args.skip)?;
+    let chosen: Vec<&Member> = now.members.iter().filter(|member| !skipped.contains(&member.id)).collect();
+    Box::pin(check_levels(globals, &chosen)).await?;
+    let ways = ways(&args, globals, &now.members)?;
+    let targets = reach(&chosen, &ways, &release, args.downgrade).await?;
+    let mut upgrade = Upgrade {
+        remaining: chosen.iter().map(|member| member.id).collect(),
+        skipped,
+        incomplete_before: now.incomplete.clone(),
+        since_last: None,
+    };
+    if args.dry_run {
+        let rows = order(&now.members, &upgrade.remaining).into_iter().filter_map(|member| {
+            let target = targets.get(member.id.as_str())?;
+            let values = [
+                member.name.as_str(),
+                member.role.as_str(),
+                &target.version,
+                &release.version,
+                &target.package.file,
+            ];
+            Some(Row { shown: None, values: values.map(|text| json!(text)).to_vec() })
+        });
+        let listing = Listing { columns: COLUMNS, rows: rows.collect() };
+        // The managers can simulate only the features of their own version.
+        let shows_tasks = args.format.is_none() && !args.downgrade;
+        output::text(&listing.render(&Format { format: args.format, quiet: false })?);
+        if shows_tasks {
+            let nodes = order(&now.members, &upgrade.remaining).into_iter();
+            let commands = nodes.map(|member| dry_run::Command::UpgradeNode(member.id.to_string())).collect();
+            dry_run::note(&Client::connect(globals).await?, commands).await?;
+        }
+        return match next(&upgrade, &now) {
+            Step::Stop(trouble) => Err(Failure::Refused(format!("the upgrade would not start: {trouble}"))),
+            Step::Replace(_) | Step::Wait(_) | Step::Done => Ok(()),
+        };
+    }
+    go(&mut upgrade, now, &targets, &release, globals).await?;
+    output::line(&format!("All nodes run {}.", release.version));
+    let client = Client::connect(globals).await?;
+    // Earlier releases have served some names that Traefik did not serve to everyone.
+    let domains = client.control().list_domains(v1::ListDomainsRequest {}).await?.into_inner().domains;
+    output::warnings(&swarm_ctl_cluster::domain::closed(&domains));
+    output::warnings(&super::check::open_ports(&client).await);
+    Ok(())
+}
+
+/// Replaces the programs node by node until all are done or one does not recover.
+async fn go(
+    upgrade: &mut Upgrade,
+    mut now: Snapshot,
+    targets: &BTreeMap<String, Target>,
+    release: &Release,
+    globals: &Globals,
+) -> Outcome {
+    let mut last: Option<(&Target, Instant)> = None;
+    loop {
+        upgrade.since_last = last.map(|(_, at)| at.elapsed());
+        match next(upgrade, &now) {
+            Step::Done => {
+                output::progress("");
+                return Ok(());
+            }
+            Step::Stop(trouble) => {
+                output::progress("");
+                return Err(stopped(&trouble.to_string(), last.map(|(target, _)| target), upgrade));
+            }
+            Step::Wait(trouble) => {
+                output::progress(&format!("waiting: {trouble}"));
+                sleep(LOOK_AGAIN).await;
+            }
+            Step::Replace(id) => {
+                output::progress("");
+                upgrade.remaining.remove(&id);
+                let Some(target) = targets.get(id.as_str()) else { continue };
+                match target.replace(release).await {
+                    Ok(Installed::Same) => {
+                        output::note(&format!("{}: already has these binaries", target.name))
+                    }
+                    Ok(Installed::Changed) => {
+                        output::note(&format!("{}: runs {}", target.name, release.version))
+                    }
+                    Err(failure) => return Err(stopped(&failure.to_string(), Some(target), upgrade)),
+                }
+                last = Some((target, Instant::now()));
+            }
+        }
+        now = match look(globals).await {
+            Ok(now) => now,
+            // The connected manager may be the one that restarts, and the others may be electing a leader.
+            Err(failure) => match last {
+                Some((_, at)) if at.elapsed() < swarm_types::cluster::upgrade::PATIENCE => {
+                    sleep(LOOK_AGAIN).await;
+                    now
+                }
+                last => return Err(stopped(&failure.to_string(), last.map(|(target, _)| target), upgrade)),
+            },
+        };
+    }
+}
+
+fn stopped(why: &str, last: Option<&Target>, upgrade: &Upgrade) -> Failure {
+    let Some(last) = last else {
+        return Failure::Refused(format!(
+            "the upgrade did not start: {why}. Use --skip NODE to skip an unreachable node"
+        ));
+    };
+    Failure::Refused(format!(
+        "the upgrade stopped after {}, and {} nodes were not touched: {why}.\n\
+         To resume after fixing the problem: run the same command again.\nTo roll back {}: {}",
+        last.name,
+        upgrade.remaining.len(),
+        last.name,
+        last.way_back()
+    ))
+}
+
+/// Returns the present state of the cluster.
+async fn look(globals: &Globals) -> Outcome<Snapshot> {
+    let client = Client::connect(globals).await?;
+    let entries = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let services = client.control().list_services(v1::ListServicesRequest {}).await?.into_inner().services;
+    let entries = entries.into_iter().map(super::node::entry).collect::<Outcome<Vec<_>>>()?;
+    let members = entries.into_iter().map(|(node, manager)| member(&node, manager.as_ref())).collect();
+    let incomplete = services
+        .iter()
+        .filter(|entry| entry.running_tasks < entry.desired_tasks)
+        .filter_map(|entry| Some(entry.service.as_ref()?.spec.as_ref()?.annotations.as_ref()?.name.clone()));
+    Ok(Snapshot { members, incomplete: incomplete.collect() })
+}
+
+fn member(node: &Node, manager: Option<&v1::ManagerStatus>) -> Member {
+    let is_leader = manager.is_some_and(|manager| manager.leader);
+    let is_reachable = manager.is_none_or(|manager| manager.leader || manager.reachable);
+    Member {
+        id: node.id,
+        name: node.display_name().to_owned(),
+        role: if manager.is_some() { Role::Manager } else { node.role },
+        is_leader,
+        is_ready: node.status.state == NodeState::Ready && is_reachable,
+    }
+}
+
+/// Returns the ids of nodes that the user named.
+fn references(members: &[Member], names: &[String]) -> Outcome<BTreeSet<swarm_types::id::NodeId>> {
+    let find = |name: &String| find(members, name).map(|member| member.id);
+    names.iter().map(find).collect()
+}
+
+fn find<'a>(members: &'a [Member], name: &str) -> Outcome<&'a Member> {
+    let found = members.iter().find(|member| member.name == name || member.id.as_str() == name);
+    found.ok_or_else(|| Failure::NotFound(format!("no such node: {name} (see `swarmctl node ls`)")))
+}
+
+/// Returns the way to each node: from the flags, which are kept in the context, or from the context.
+fn ways(args: &Args, globals: &Globals, members: &[Member]) -> Outcome<BTreeMap<String, Destination>> {
+    let mut given = BTreeMap::new();
+    for pair in &args.ssh {
+        let Some((name, host)) = pair.split_once('=') else {
+            return Err(Failure::Usage(format!("`{pair}`: expected NODE=[USER@]HOST[:PORT]")));
+        };
+        let to = Destination { host: host.trim().to_owned(), options: args.ssh_options.clone() };
+        given.insert(find(members, name.trim())?.id.to_string(), to);
+    }
+    let contexts = Contexts::open()?;
+    let name = globals.context().map(|name| name.split('@').next().unwrap_or_default().to_owned());
+    let Some(mut context) = name.and_then(|name| contexts.read(&name).ok()) else { return Ok(given) };
+    if !given.is_empty() {
+        context.ssh.extend(given);
+        contexts.write(context.clone(), None)?;
+    }
+    Ok(context.ssh)
+}
+
+/// Connects to all nodes before anything is changed, and reports every node that cannot be upgraded.
+async fn reach(
+    members: &[&Member],
+    ways: &BTreeMap<String, Destination>,
+    release: &Release,
+    may_go_back: bool,
+) -> Outcome<BTreeMap<String, Target>> {
+    let mut targets = BTreeMap::new();
+    let mut refused = Vec::new();
+    for member in members {
+        let target = match ways.get(member.id.as_str()) {
+            Some(to) => Target::connect(member, to, release).await,
+            None => Err(Failure::Refused(format!(
+                "its SSH address is unknown: --ssh {}=[USER@]HOST",
+                member.name
+            ))),
+        };
+        match target {
+            Ok(target) if is_older(&release.version, &target.version) && !may_go_back => {
+                refused.push(format!(
+                    "{}: has {}, which is newer; use --downgrade to install {} anyway",
+                    member.name, target.version, release.version
+                ))
+            }
+            Ok(target) => drop(targets.insert(member.id.to_string(), target)),
+            Err(failure) => refused.push(format!("{}: {failure}", member.name)),
+        }
+    }
+    match refused.is_empty() {
+        true => Ok(targets),
+        false => Err(Failure::Refused(format!(
+            "nothing was changed:\n  - {}\nUse --skip NODE to skip a node that is down",
+            refused.join("\n  - ")
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_manager_is_not_ready() {
+        let node = swarm_types::testing::manager("m1");
+        let status = |leader, reachable| v1::ManagerStatus { leader, reachable, addr: String::new() };
+        assert!(member(&node, Some(&status(true, false))).is_ready);
+        assert!(!member(&node, Some(&status(false, false))).is_ready);
+        assert!(member(&swarm_types::testing::node("w1"), None).is_ready);
+    }
+
+    #[test]
+    fn a_stop_names_the_way_on() {
+        let first = stopped("w1 is not ready", None, &Upgrade::default()).to_string();
+        assert_eq!(
+            first,
+            "the upgrade did not start: w1 is not ready. Use --skip NODE to skip an unreachable node"
+        );
+    }
+}
