@@ -2,9 +2,7 @@
 
 #[cfg(test)]
 mod accepted;
-mod adopt;
 mod completion;
-mod dev;
 mod docker_group;
 #[cfg(test)]
 mod dry_run_tests;
@@ -47,6 +45,8 @@ use swarm_ctl_cluster::task;
 use swarm_ctl_cluster::task::short;
 use swarm_ctl_cluster::volume;
 use swarm_ctl_cluster::why;
+use swarm_ctl_host::adopt;
+use swarm_ctl_host::dev;
 use swarm_sys::build;
 use swarm_sys::error::chain;
 use swarm_types::data::DataKind;

@@ -21,7 +21,7 @@ use swarm_tests::hosts::{Hosts, Said as Output, run, until, until_in, words};
 use dockerd::{Dockerds, HOSTS};
 use load::Database;
 
-const RECORDED: &str = "../ctl/src/command/adopt/docker-28.json";
+const RECORDED: &str = "../ctl/host/src/adopt/docker-28.json";
 /// Rows of about 1 kB.
 const ROWS: u64 = 900_000;
 const PASSWORD: &str = "password-3f9c1e7a";

@@ -50,7 +50,7 @@ use switch::Signals;
                   \x20 swarmctl adopt shop proxy\n\
                   \x20 swarmctl adopt --back shop proxy"
 )]
-pub(crate) struct Args {
+pub struct Args {
     /// Only show what would move, and what prevents it; needs no swarmd cluster
     #[arg(long)]
     dry_run: bool,
@@ -104,7 +104,7 @@ impl Args {
     }
 }
 
-pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
+pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let docker = Docker::local(args.docker_socket.trim_start_matches("unix://")).await?;
     if args.dry_run {
         return Box::pin(dry_run(&args, &docker, globals)).await;

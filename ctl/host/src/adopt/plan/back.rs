@@ -14,9 +14,9 @@ use super::service::{convert, is_data};
 use super::{belongs_to, volume};
 
 /// Docker's nodes that neither have an image nor can pull it, by its name.
-pub(in crate::command::adopt) type MissingImages = BTreeMap<String, BTreeSet<String>>;
+pub(in crate::adopt) type MissingImages = BTreeMap<String, BTreeSet<String>>;
 
-pub(in crate::command::adopt) fn problems(
+pub(in crate::adopt) fn problems(
     swarm: &Swarm,
     facts: &Facts,
     names: &[String],

@@ -18,7 +18,7 @@ use swarm_ctl_base::endpoint::Contexts;
 use swarm_ctl_base::error::Failure;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum DevCommand {
+pub enum DevCommand {
     /// Create a cluster of hosts on this machine and select its context, dev-NAME
     Up(UpArgs),
     /// List the hosts of a cluster and their states
@@ -47,7 +47,7 @@ pub(crate) enum DevCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct UpArgs {
+pub struct UpArgs {
     /// Number of managers: m1, m2, ...
     #[arg(long, default_value_t = 3)]
     managers: usize,
@@ -69,14 +69,14 @@ pub(crate) struct UpArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ClusterArgs {
+pub struct ClusterArgs {
     /// Name of the cluster [default: that of the current context, or the only cluster]
     #[arg(long)]
     name: Option<String>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct LsArgs {
+pub struct LsArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Output format: a table, or one JSON object per line
@@ -91,7 +91,7 @@ enum Format {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ExecArgs {
+pub struct ExecArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// m1, w1, ..., or client
@@ -105,7 +105,7 @@ pub(crate) struct ExecArgs {
 #[command(after_help = "Example:\n\
                         \x20 swarmctl service create --name shop --domain shop.localhost demo:1\n\
                         \x20 swarmctl dev forward     # then open https://shop.localhost:8443")]
-pub(crate) struct ForwardArgs {
+pub struct ForwardArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Local port, bound to the loopback address only
@@ -120,7 +120,7 @@ pub(crate) struct ForwardArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct HostArgs {
+pub struct HostArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// m1, w1, ..., or client; multiple hosts are handled in order
@@ -129,7 +129,7 @@ pub(crate) struct HostArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ImageArgs {
+pub struct ImageArgs {
     /// Output file
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -146,7 +146,7 @@ const FORWARDED: u16 = 8443;
 
 /// Errors of the `dev` commands.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DevError {
+pub enum DevError {
     #[error(transparent)]
     Up(#[from] UpError),
     #[error(transparent)]
@@ -172,7 +172,7 @@ pub(crate) enum DevError {
 impl DevCommand {
     /// Runs the command. Returns the exit code, which for `exec` is that of the executed program. `selected`: the
     /// current context.
-    pub(crate) async fn run(
+    pub async fn run(
         mut self,
         selected: Option<&str>,
         out: &mut (dyn Write + Send),
