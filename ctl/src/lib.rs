@@ -1,4 +1,8 @@
 //! `swarmctl`: converts flags to API requests, and answers to text. Uses only information from the API.
+//!
+//! This crate assembles the commands of the crates below `ctl/`. It parses the command line (`parse`, and `docker_line`
+//! under the name `docker`), runs the command (`command`), and sets the exit code. Help, completion, manual pages and the
+//! tests of whole commands are here too, because they need the list of all commands.
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 
 mod command;
@@ -10,6 +14,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use swarm_ctl_base::{arguments, docker_name, output};
+use swarm_ctl_docker::plugin;
 
 /// Runs the program.
 pub fn main() -> ExitCode {
@@ -74,7 +79,7 @@ fn refuse(said: &clap::Error, words: &[OsString], is_docker: bool) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if is_docker {
-        let text = docker_line::help(&said.render().to_string(), &swarm_ctl_docker::plugin::installed);
+        let text = docker_line::help(&said.render().to_string(), &plugin::installed);
         if said.use_stderr() { output::error_bytes(text.as_bytes()) } else { output::text(&text) }
     } else if !output::message::send_text("error", said.render().to_string().trim_start_matches("error: ")) {
         // Fails if the terminal was closed.

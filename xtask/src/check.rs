@@ -106,7 +106,9 @@ pub fn generate() -> Result<()> {
     let generator = workspace::test_binaries(workspace::build(&["--test", "proto"]))?;
     update(&generator, "proto", "generated::", "UPDATE_GENERATED")?;
     let all = workspace::test_binaries(workspace::build_tests())?;
-    for library in ["swarm_manager_core", "swarm_ctl", "swarm_node"] {
+    let parts_of_ctl =
+        all.iter().map(|binary| binary.name.as_str()).filter(|name| name.starts_with("swarm_ctl"));
+    for library in ["swarm_manager_core", "swarm_node"].into_iter().chain(parts_of_ctl) {
         update(&all, library, "", "UPDATE_EXPECT")?;
     }
     update(&all, "sim", "scenarios::", "UPDATE_EXPECT")

@@ -5,6 +5,8 @@ mod ls;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use swarm_ctl_base::level;
+use swarm_ctl_flags::duration;
 use swarm_identity::credentials::{Credentials, certs_to_pem, key_to_pem};
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::{
@@ -18,9 +20,8 @@ pub use ls::FILTERS;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{self, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::Format;
-use swarm_ctl_base::own_certificate;
+use swarm_ctl_base::{output, own_certificate};
 
 /// Prefix of the line with the managers' addresses in the certificate file.
 pub(crate) const ENDPOINT_LINE: &str = "# swarm-endpoint: ";
@@ -45,7 +46,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "output", "docker", "ttl"])]
     revoke: Option<String>,
     /// Validity period [default: same as node certificates]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = swarm_ctl_flags::duration::parse)]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     ttl: Option<Duration>,
     /// A viewer reads lists, states and logs; an operator also deploys and runs commands in containers; an admin also
     /// manages nodes, users, keys and backups [default: admin]
@@ -121,7 +122,7 @@ async fn check_managers(client: &Client) -> Outcome {
 fn too_old(manager: &str) -> Failure {
     Failure::Refused(format!(
         "create a certificate with a role: {manager} runs a release that does not support roles: {}",
-        swarm_ctl_base::level::UPGRADE_MANAGERS
+        level::UPGRADE_MANAGERS
     ))
 }
 
@@ -137,7 +138,7 @@ async fn revoke(name: String, globals: &Globals) -> Outcome {
     let request = UpdateClusterRequest { revoke_admin: name.clone(), ..UpdateClusterRequest::default() };
     let client = Client::connect(globals).await?;
     let row = swarm_proto::level::TABLE.iter().filter(|row| row.name == "Cluster.revoked_admins");
-    Box::pin(swarm_ctl_base::level::check(&client, row.collect())).await?;
+    Box::pin(level::check(&client, row.collect())).await?;
     let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
     client.control().update_cluster(request).await?;
     // Fails if the caller's own certificate was revoked.

@@ -22,6 +22,7 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_cluster::{domain, task, volume};
 
 pub(crate) use finding::of_trouble;
 use finding::{Cluster, Finding, Verdict};
@@ -68,17 +69,17 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
         None => output::text(&text),
     }
     if let Some(client) = client.as_ref().filter(|_| !cluster.has_outage()) {
-        swarm_ctl_cluster::volume::anonymous::print(client, |_| true).await;
+        volume::anonymous::print(client, |_| true).await;
     }
     if cluster.is_limited {
         output::note("Note: your certificate is limited to stacks, so the other cluster checks are skipped.");
     } else if let Some(client) = client.filter(|_| !cluster.has_outage()) {
         swarm_ctl_cluster::service::rebalance::print_warnings(&client).await;
-        swarm_ctl_cluster::task::user_namespace::print_all(&client).await;
+        task::user_namespace::print_all(&client).await;
         limit::print(&client, &cluster).await;
         docker::print_closed_ports(&client, &cluster).await;
-        swarm_ctl_cluster::volume::unchosen::print(&client).await?;
-        swarm_ctl_cluster::domain::closing::print(&client).await?;
+        volume::unchosen::print(&client).await?;
+        domain::closing::print(&client).await?;
     }
     if findings.iter().all(|finding| finding.result == Verdict::Right) {
         Ok(())

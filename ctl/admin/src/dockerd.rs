@@ -1,4 +1,4 @@
-//! [`Docker`]: calls to a daemon of the Docker swarm, and the answers on which a plan is based.
+//! [`Docker`]: calls to a daemon of the Docker swarm, and the answers that `adopt` and `check` read.
 
 pub mod answer;
 
@@ -13,7 +13,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::request::service;
 use swarm_proto::client::NodeApi;
 
-use answer::{Container, Data, Image, Info, Network, Service, Task, Verbatim, Volume, Volumes};
+use self::answer::{Container, Data, Image, Info, Network, Service, Task, Verbatim, Volume, Volumes};
 
 /// Most hosts that are inspected at once.
 pub const AT_ONCE: usize = 16;

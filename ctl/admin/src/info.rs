@@ -4,14 +4,14 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_proto::v1::{ClusterSpec, InfoRequest, InfoResponse};
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::template::Template;
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::{level, system};
+use swarm_proto::v1::{ClusterSpec, InfoRequest, InfoResponse};
+use swarm_types::time::Timestamp;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -24,7 +24,7 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let info = on_this_machine(client.local().info(InfoRequest {}).await)?;
     match args.format.as_deref() {
-        None | Some("") => output::text(&sheet(&info, swarm_ctl_base::system::now())),
+        None | Some("") => output::text(&sheet(&info, system::now())),
         Some("json") => output::line(&object(&info).to_string()),
         Some(template) => output::line(&Template::parse(template)?.render(&object(&info), "info")?),
     }
@@ -144,7 +144,7 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
     }
     if let Some(level) = &info.level {
         line(1, "Feature Level", &level.level);
-        line(1, "Feature Level Held Back By", &swarm_ctl_base::level::older_managers(level));
+        line(1, "Feature Level Held Back By", &level::older_managers(level));
     }
     if let Some(cluster) = &info.cluster {
         settings(cluster, &mut |key, value| line(1, key, value));

@@ -7,14 +7,14 @@ pub(crate) mod package;
 use std::io;
 use std::process::Stdio;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::prompt::hidden;
+use swarm_ctl_base::ssh::{Destination, Ssh, quoted};
+use swarm_ctl_base::{output, system};
 use tokio::io::{AsyncWriteExt, Join, join};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use look::Facts;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
-use swarm_ctl_base::prompt::hidden;
-use swarm_ctl_base::ssh::{Destination, Ssh, quoted};
 
 /// Size of the pieces in which a file is sent.
 const PIECE: usize = 1 << 20;
@@ -34,9 +34,9 @@ impl Host {
         let ssh = Ssh::connect(to).await?;
         let name = to.host.rsplit('@').next().unwrap_or_default().to_owned();
         let mut host = Host { name, facts: Facts::default(), ssh, password: None };
-        let asked = swarm_ctl_base::system::now();
+        let asked = system::now();
         let text = host.run(&look::script(managers)).await?;
-        host.facts = Facts::read(&text, asked, swarm_ctl_base::system::now());
+        host.facts = Facts::read(&text, asked, system::now());
         if host.facts.needs_password() {
             host.password = Some(host.ask_password()?);
             // A wrong one is refused before anything is copied.

@@ -10,7 +10,6 @@ mod sso;
 use std::os::unix::process::CommandExt;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;

@@ -12,10 +12,10 @@ use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{Contexts, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::ssh::Destination;
-use swarm_ctl_cluster::{dry_run, volume};
+use swarm_ctl_base::{level, output};
+use swarm_ctl_cluster::{domain, dry_run, volume};
 use swarm_proto::v1;
 use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
 use swarm_types::cluster::version::is_older;
@@ -72,12 +72,12 @@ const COLUMNS: &[Column] = &[
 async fn print_notes(globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     volume::unchosen::print(&client).await?;
-    swarm_ctl_cluster::domain::closing::print(&client).await
+    domain::closing::print(&client).await
 }
 
 /// Fails if the upgrade would hide that the state of a manager lacks settings.
 async fn check_levels(globals: &Globals, chosen: &[&Member]) -> Outcome {
-    let older = swarm_ctl_base::level::list_older_managers(&Client::connect(globals).await?).await?;
+    let older = level::list_older_managers(&Client::connect(globals).await?).await?;
     let is_chosen = |id| chosen.iter().any(|member| member.id == id);
     let Some(old) = older.iter().find(|old| old.is_too_old() && is_chosen(old.node.id)) else {
         return Ok(());
@@ -135,7 +135,7 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     // Earlier releases have served some names that Traefik did not serve to everyone.
     let domains = client.control().list_domains(v1::ListDomainsRequest {}).await?.into_inner().domains;
-    output::warnings(&swarm_ctl_cluster::domain::closed(&domains));
+    output::warnings(&domain::closed(&domains));
     output::warnings(&super::check::open_ports(&client).await);
     Ok(())
 }

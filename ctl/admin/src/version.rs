@@ -1,13 +1,12 @@
 //! `swarmctl version`: shows the versions of client and daemon.
 
 use serde_json::json;
-use swarm_proto::v1;
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::template::Template;
+use swarm_proto::v1;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -14,10 +14,8 @@ use swarm_proto::v1::RegistryAuth;
 use swarm_types::image::name::{HUB, HUB_LOGIN, ImageName, login_host};
 
 use crate::docker_api::Body;
-use crate::endpoint;
 use crate::error::{Failure, Outcome};
-use crate::output;
-use crate::text_file;
+use crate::{endpoint, output, text_file};
 
 /// Error of a credential helper that has no login for a registry.
 const NOT_FOUND: &str = "credentials not found in native keychain";

@@ -5,17 +5,16 @@ mod audit;
 use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::template::Template;
 use swarm_ctl_base::retry::{Follower, Next};
+use swarm_ctl_base::{output, system};
+use swarm_ctl_flags::since;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::image_reference::is_like;
 use swarm_proto::v1::events_response::Message;
 use swarm_proto::v1::{ClusterEvent, EventsRequest, EventsResponse};
 use swarm_types::image::name::is_same;
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_flags::since;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl events --since 10m --filter type=task --filter event=failed")]
@@ -48,7 +47,7 @@ enum Format {
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let time = |text: Option<&str>| text.map(|text| since::parse(text, now)).transpose();
     let since = time(args.since.as_deref()).map_err(Failure::Usage)?;
     let until = time(args.until.as_deref()).map_err(Failure::Usage)?;

@@ -5,14 +5,12 @@ use std::io::IsTerminal;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::prompt::{ask, unseen};
 use swarm_ctl_base::registry::DockerConfig;
-use swarm_ctl_base::text_file;
+use swarm_ctl_base::{output, text_file};
+use swarm_ctl_container::image_node::first_ready;
 use swarm_proto::v1::{CheckLoginRequest, RegistryAuth};
 use swarm_types::image::name::login_host;
-
-use swarm_ctl_container::image_node::first_ready;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The default registry is Docker Hub.\n\

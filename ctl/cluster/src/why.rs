@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_proto::v1::{Finding, GetReasonsRequest, GetReasonsResponse, Remedy};
-use swarm_types::service::Service;
-use tonic::{Code, Status};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{level, output};
+use swarm_proto::v1::{Finding, GetReasonsRequest, GetReasonsResponse, Remedy};
+use swarm_types::service::Service;
+use tonic::{Code, Status};
 
 /// Most findings of a service below the table of `service ps`.
 const MOST_NOTES: usize = 3;
@@ -47,7 +46,7 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
             return Err(Failure::Refused(format!(
                 "the manager runs an older version that does not report reasons: see `swarmctl service ps --no-trunc \
                  SERVICE`, or {}",
-                swarm_ctl_base::level::UPGRADE_MANAGERS
+                level::UPGRADE_MANAGERS
             )));
         }
         other => other?,

@@ -7,12 +7,9 @@ use sha2::{Digest, Sha256};
 use swarm_gateway_model::request::create::{Create, Health, Host, Log, Restart, Words};
 use swarm_stack::model::{Condition, Healthcheck, RestartCondition, Service};
 
-use super::device;
-use super::label;
-use super::limit;
 use super::mount::{self, Content};
-use super::network;
 use super::project::Project;
+use super::{device, label, limit, network};
 
 /// Request for a container, without the labels that identify it.
 #[derive(Debug, Default)]

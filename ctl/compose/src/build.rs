@@ -9,12 +9,10 @@ use swarm_ctl_base::{arguments, output};
 use swarm_ctl_container::build;
 use swarm_stack::model::{Build, BuildSecret, Service};
 
-use super::bake;
-use super::image;
-use super::label;
 use super::node::Node;
 use super::project::Project;
 use super::resource::VERSION;
+use super::{bake, image, label};
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct BuildArgs {

@@ -10,10 +10,9 @@ use swarm_stack::model::{self, Service};
 use swarm_stack::{Unresolved, Variable};
 use swarm_types::image::name::with_default_tag;
 
-use super::body;
-use super::mount;
 use super::node::Node;
 use super::project::{FileFlags, Project};
+use super::{body, mount};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl compose config --quiet && echo valid")]

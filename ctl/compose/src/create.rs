@@ -7,17 +7,17 @@ use http::Method;
 use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Route, request, streamed};
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_gateway_model::request::create::{Create, Host, MountField};
 use swarm_types::container::volume::is_anonymous;
 
 use super::body::{self, Request};
-use super::label;
 use super::mount::Content;
 use super::node::Node;
-use super::order;
 use super::plan::{self, Found, Replace, Step, Wanted};
 use super::project::{Project, uses};
 use super::resource::VERSION;
+use super::{label, order};
 
 /// Settings of `up` and `create`.
 pub(crate) struct Settings<'a> {
@@ -190,7 +190,7 @@ pub(crate) async fn create(node: &Node<'_>, request: Request, name: &str, platfo
     let route = Route::new(&["containers", "create"]).with("name", name).with("platform", platform);
     let created = node.api.post(route, &create.to_json()).await?;
     let warnings = created["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    swarm_ctl_base::output::warnings(&warnings.map(str::to_owned).collect::<Vec<_>>());
+    output::warnings(&warnings.map(str::to_owned).collect::<Vec<_>>());
     let id = created["Id"].as_str().unwrap_or_default().to_owned();
     if !files.is_empty()
         && let Err(failure) = write(node.api, &id, &files).await

@@ -1,10 +1,9 @@
 //! Converts the devices of a service: files of the node, names of the Container Device Interface (CDI), and GPUs.
 
+use swarm_ctl_flags::device_request::{self, DeviceRequest};
 use swarm_gateway_model::request::create::{DeviceField, Host};
 use swarm_stack::model::{Device, DeviceMapping, Service};
 use swarm_types::container::cdi;
-
-use swarm_ctl_flags::device_request::{self, DeviceRequest};
 
 /// Adds the devices to the fields of `HostConfig`.
 pub(crate) fn apply(service: &Service, host: &mut Host) -> Result<(), String> {

@@ -10,11 +10,10 @@ use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::Format;
 use swarm_ctl_docker::volume;
 
-use super::label;
-use super::mount;
 use super::node::{self, Node};
 use super::plan::Found;
 use super::project::{Project, in_files};
+use super::{label, mount};
 
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Named volumes are kept unless --volumes is given.")]

@@ -12,7 +12,8 @@ use swarm_ctl_container::cp::Cp;
 use swarm_ctl_container::detach_keys::DetachKeys;
 use swarm_ctl_container::exec::{Exec, exec, variables};
 use swarm_ctl_container::subject::Subject;
-use swarm_ctl_container::terminal;
+use swarm_ctl_container::{commit, cp, export, port, terminal};
+use swarm_ctl_docker::stats;
 
 use super::down;
 use super::node::Node;
@@ -78,7 +79,7 @@ pub(crate) struct AttachArgs {
 #[command(after_help = "The contents of volumes are not included.")]
 pub(crate) struct CommitArgs {
     #[command(flatten)]
-    flags: swarm_ctl_container::commit::CommitFlags,
+    flags: commit::CommitFlags,
     /// Index of the container if the service has multiple replicas
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     index: u64,
@@ -143,7 +144,7 @@ pub(crate) struct PortArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatsArgs {
     #[command(flatten)]
-    flags: swarm_ctl_docker::stats::Flags,
+    flags: stats::Flags,
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
 }
@@ -185,14 +186,14 @@ pub(crate) async fn attach(args: AttachArgs, node: &Node<'_>) -> Outcome {
 pub(crate) async fn commit(args: CommitArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
     let subject = Subject::Container(node.api, &found.id);
-    let id = swarm_ctl_container::commit::commit(&subject, &args.name, args.flags).await?;
+    let id = commit::commit(&subject, &args.name, args.flags).await?;
     node.event("Container", &found.name, &format!("Committed as {id}"));
     Ok(())
 }
 
 pub(crate) async fn export(args: ExportArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
-    swarm_ctl_container::export::export(node.api, &found.id, args.output.as_deref().map(Path::new)).await
+    export::export(node.api, &found.id, args.output.as_deref().map(Path::new)).await
 }
 
 pub(crate) async fn cp(args: CpArgs, node: &Node<'_>) -> Outcome {
@@ -209,7 +210,7 @@ pub(crate) async fn cp(args: CpArgs, node: &Node<'_>) -> Outcome {
     for to in to {
         let copy =
             Cp { follows_link: args.follow_link, is_owned_by_user: args.archive, ..Cp::new(&from[0], &to)? };
-        swarm_ctl_container::cp::cp(&Subject::Container(node.api, copy.container), &copy).await?;
+        cp::cp(&Subject::Container(node.api, copy.container), &copy).await?;
     }
     Ok(())
 }
@@ -230,8 +231,7 @@ fn places(found: &[Found], place: &str, index: u64) -> Outcome<Vec<String>> {
 
 pub(crate) async fn port(args: PortArgs, node: &Node<'_>) -> Outcome {
     let found = node.container(&args.service, args.index).await?;
-    swarm_ctl_container::port::port(node.api, &found.id, Some(format!("{}/{}", args.port, args.protocol)))
-        .await
+    port::port(node.api, &found.id, Some(format!("{}/{}", args.port, args.protocol))).await
 }
 
 /// Prints the processes of services.
@@ -268,8 +268,7 @@ pub(crate) async fn stats(args: StatsArgs, node: &Node<'_>) -> Outcome {
         true => node.chosen(&args.services).await?.into_iter().map(|one| one.id).collect(),
         false => running(&args.services, node).await?,
     };
-    swarm_ctl_docker::stats::run(swarm_ctl_docker::stats::Args { flags: args.flags, containers }, node.api)
-        .await
+    stats::run(stats::Args { flags: args.flags, containers }, node.api).await
 }
 
 /// Waits until services have ended, and prints their exit codes. The first one that is not 0 becomes that of the command.

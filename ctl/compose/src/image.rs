@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::{output, system};
+use swarm_ctl_docker::image;
 use swarm_ctl_docker::image::pull::{Shown, pull};
 use swarm_ctl_docker::image::{Push, push_image};
 use swarm_ctl_flags::since;
@@ -73,7 +74,7 @@ pub(crate) async fn ensure(
     wanted: &Wanted<'_>,
 ) -> Outcome<BTreeMap<String, String>> {
     let (mut ids, mut pulled) = (BTreeMap::new(), BTreeSet::new());
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     for (name, service) in project.built_first(services) {
         let image = project.image(name, service);
         let policy = wanted.policy.map(policy).or_else(|| service.resolved_pull_policy());
@@ -205,7 +206,7 @@ pub(crate) async fn list(format: &Format, services: &[String], node: &Node<'_>) 
         let id = container["ImageID"].as_str().unwrap_or_default();
         let about = node.api.get(Route::new(&["images", id, "json"])).await.unwrap_or_default();
         let name = container["Image"].as_str().unwrap_or_default();
-        let (repository, tag) = swarm_ctl_docker::image::split(name);
+        let (repository, tag) = image::split(name);
         let name = container["Names"][0].as_str().unwrap_or_default().trim_start_matches('/').to_owned();
         let part = |field: &str| about[field].as_str().unwrap_or_default();
         let platform = format!("{}/{}", part("Os"), part("Architecture"));

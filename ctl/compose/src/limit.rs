@@ -1,9 +1,8 @@
 //! Converts the resource limits of a service, in the service itself or below `deploy.resources`.
 
+use swarm_ctl_flags::standalone::limit::swap;
 use swarm_gateway_model::request::create::{Host, OfDevice, UlimitField};
 use swarm_stack::model::{BlockLimit, BlockWeight, Service, Ulimit};
-
-use swarm_ctl_flags::standalone::limit::swap;
 
 /// Adds the limits to the fields of `HostConfig`.
 pub(crate) fn apply(service: &Service, host: &mut Host) -> Result<(), String> {

@@ -7,6 +7,7 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_ctl_docker::ps::fields;
 
 use super::label;
@@ -113,7 +114,7 @@ pub(crate) async fn run(mut args: Args, project: Option<&Project>, node: &Node<'
 }
 
 fn row(container: &Value, is_whole: bool) -> Row {
-    let mut own = fields(container, is_whole, swarm_ctl_base::system::now());
+    let mut own = fields(container, is_whole, system::now());
     let status = own["Status"].as_str().unwrap_or_default().to_owned();
     let health =
         status.rsplit_once('(').map(|(_, rest)| rest.trim_end_matches(')').trim_start_matches("health: "));

@@ -10,11 +10,9 @@ use swarm_ctl_base::output;
 use swarm_ctl_flags::standalone::set;
 use swarm_stack::model::{Network, Volume};
 
-use super::label;
-use super::mount;
-use super::network;
 use super::node::Node;
 use super::project::Project;
+use super::{label, mount, network};
 
 /// Release of Compose whose commands these are. Scripts compare it. In a label, it shows that a hash is one of ours.
 pub(crate) const VERSION: &str = "2.40.3+swarmd";

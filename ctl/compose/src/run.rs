@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::stack_source::Machine;
+use swarm_ctl_base::{output, system};
 use swarm_ctl_container::attach::{Start, connect};
 use swarm_ctl_container::detach_keys::DetachKeys;
 use swarm_ctl_container::terminal;
@@ -15,16 +15,12 @@ use swarm_ctl_flags::publish_source;
 use swarm_ctl_flags::standalone::network::bindings;
 use swarm_gateway_model::request::create::{Create, Host, Restart, Words};
 
-use super::body;
 use super::create::{create, identify};
-use super::image;
-use super::label;
 use super::node::Node;
 use super::plan::Replace;
 use super::project::Project;
-use super::resource;
-use super::start;
 use super::up::MakeFlags;
+use super::{body, image, label, resource, start};
 
 /// Label with the part of a name in which the containers of `run` differ.
 const SLUG: &str = "com.docker.compose.slug";
@@ -143,7 +139,7 @@ pub(crate) async fn run(mut args: Args, project: &Project, node: &Node<'_>) -> O
     image::ensure(node, project, &own, &wanted).await?;
     resource::make(node, project, &own).await?;
     let has_terminal = !args.no_tty && !args.detach && terminal::is_there() && output::is_terminal();
-    let slug = swarm_ctl_base::system::random().map_err(|e| Failure::io("generate a name", &e))?;
+    let slug = system::random().map_err(|e| Failure::io("generate a name", &e))?;
     let slug = format!("{slug:016x}")[..12].to_owned();
     let own_name = args.name.clone().unwrap_or_else(|| format!("{}-{name}-run-{slug}", project.name));
     identify(&mut request.create, node, project, name);

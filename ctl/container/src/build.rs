@@ -17,11 +17,10 @@ use swarm_types::container::{HOST_GATEWAY, HostName};
 use self::context::Context;
 pub use self::context::ignore_text;
 use swarm_ctl_base::client::Client;
-use swarm_ctl_base::docker_name;
 use swarm_ctl_base::endpoint::Target;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::registry::DockerConfig;
+use swarm_ctl_base::{docker_name, output};
 use swarm_ctl_flags::host;
 use swarm_ctl_flags::trust::TrustFlag;
 

@@ -1,14 +1,13 @@
 //! Selects the nodes for calls about images.
 
 use futures::future::join_all;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{GetImageRequest, GetImageResponse, ListNodesRequest};
 use swarm_types::id::is_prefix;
 use swarm_types::node::{Node, NodeState, Role};
 use tonic::Status;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Selects the nodes for a command.
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,12 @@
 //! Reads the logs of tasks through a manager, without gaps or duplicates when the stream breaks.
 
-use swarm_proto::v1::LogsRequest;
-use swarm_proto::v1::logs_message::Message;
-use swarm_types::task::log_cursor::LogCursor;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::retry::{Follower, Next};
+use swarm_ctl_base::system;
+use swarm_proto::v1::LogsRequest;
+use swarm_proto::v1::logs_message::Message;
+use swarm_types::task::log_cursor::LogCursor;
 
 /// The lines that a request selects.
 pub struct Lines<'a> {
@@ -19,7 +19,7 @@ pub struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub fn new(client: &'a Client, request: LogsRequest) -> Lines<'a> {
-        let began_ms = swarm_ctl_base::system::now().0;
+        let began_ms = system::now().0;
         Lines { client, request, follower: Follower::new(), cursor: LogCursor::default(), began_ms }
     }
 

@@ -1,8 +1,7 @@
 //! Signals of this process that are passed on to a program.
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
 use swarm_ctl_base::error::{Failure, Outcome};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Number of interrupts that are sent to a program. The next one ends this process.
 const MOST_INTERRUPTS: u32 = 2;

@@ -1,15 +1,14 @@
 //! Finds a task by its name (`web.3`), its id, or the name of its service.
 
+use swarm_ctl_base::client::{Client, Tasks, task_name};
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::GetTaskRequest;
 use swarm_types::container::health::HealthState;
 use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-
-use swarm_ctl_base::client::{Client, Tasks, task_name};
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 
 /// A task that has a container on a node.
 #[derive(Debug, Clone)]

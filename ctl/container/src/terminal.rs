@@ -3,9 +3,8 @@
 use std::io::{IsTerminal, Read};
 
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
-use tokio::sync::mpsc;
-
 use swarm_ctl_base::error::{Failure, Outcome};
+use tokio::sync::mpsc;
 
 /// Keeps the terminal in raw mode until dropped.
 pub(crate) struct Raw(Termios);

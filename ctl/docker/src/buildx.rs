@@ -12,7 +12,6 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_container::build;
-
 use swarm_types::image::name::with_default_tag;
 
 use self::refused::PluginFlags;

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
-use swarm_ctl_base::text_file;
+use swarm_ctl_base::{output, text_file};
 use swarm_ctl_flags::standalone::{Attached, Files, StandaloneFlags};
 use swarm_ctl_flags::trust::TrustFlag;
-
 use swarm_types::image::name::with_default_tag;
 
 use super::image::pull;

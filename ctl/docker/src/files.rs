@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-
 use swarm_ctl_container::commit::CommitFlags;
 use swarm_ctl_container::cp::Cp;
 use swarm_ctl_container::subject::Subject;
+use swarm_ctl_container::{commit, cp, diff, export};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -67,19 +67,19 @@ pub(crate) async fn cp(args: CpArgs, api: &DockerApi) -> Outcome {
     let mut copy = Cp::new(&args.from, &args.to)?;
     (copy.follows_link, copy.is_owned_by_user) = (args.follow_link, args.archive);
     copy.is_quiet = args.quiet.unwrap_or(copy.is_quiet);
-    swarm_ctl_container::cp::cp(&Subject::Container(api, copy.container), &copy).await
+    cp::cp(&Subject::Container(api, copy.container), &copy).await
 }
 
 pub(crate) async fn diff(args: DiffArgs, api: &DockerApi) -> Outcome {
-    swarm_ctl_container::diff::diff(&Subject::Container(api, &args.container)).await
+    diff::diff(&Subject::Container(api, &args.container)).await
 }
 
 pub(crate) async fn commit(args: CommitArgs, api: &DockerApi) -> Outcome {
     let subject = Subject::Container(api, &args.container);
-    output::line(&swarm_ctl_container::commit::commit(&subject, &args.name, args.flags).await?);
+    output::line(&commit::commit(&subject, &args.name, args.flags).await?);
     Ok(())
 }
 
 pub(crate) async fn export(args: ExportArgs, api: &DockerApi) -> Outcome {
-    swarm_ctl_container::export::export(api, &args.container, args.output.as_deref()).await
+    export::export(api, &args.container, args.output.as_deref()).await
 }

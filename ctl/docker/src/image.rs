@@ -17,6 +17,7 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_ctl_container::build;
 use swarm_gateway_model::platform::{fits, to_json};
 use swarm_types::image::name::{ImageName, without_digest};
@@ -245,7 +246,7 @@ const HISTORY: &[Column] = &[
 async fn history(args: HistoryArgs, api: &DockerApi) -> Outcome {
     check_platform(api, &args.image, &args.platform).await?;
     let steps = api.get(of_platform(Route::new(&["images", &args.image, "history"]), &args.platform)).await?;
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let steps = steps.as_array().into_iter().flatten();
     let rows = steps.map(|step| history_row(step, args.no_trunc, args.human, now)).collect();
     let columns = if args.human { HISTORY } else { PLAIN_HISTORY };

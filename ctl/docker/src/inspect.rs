@@ -7,6 +7,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::table;
+use swarm_ctl_container::port;
 
 use super::image::{check_platform, of_platform};
 
@@ -154,7 +155,7 @@ async fn first(api: &DockerApi, kinds: &[Kind], name: &str, has_size: bool) -> O
 }
 
 pub(crate) async fn port(args: PortArgs, api: &DockerApi) -> Outcome {
-    swarm_ctl_container::port::port(api, &args.container, args.port).await
+    port::port(api, &args.container, args.port).await
 }
 
 pub(crate) async fn top(args: TopArgs, api: &DockerApi) -> Outcome {

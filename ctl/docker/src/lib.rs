@@ -25,7 +25,6 @@ pub mod system;
 pub mod volume;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::Outcome;
 

@@ -5,10 +5,9 @@ use http::Method;
 use http::header::CONTENT_TYPE;
 use swarm_ctl_base::docker_api::{DockerApi, Frames, Route, empty, pieces, request};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
-use swarm_ctl_flags::since;
-
+use swarm_ctl_base::{output, system};
 use swarm_ctl_container::subject::task_instead;
+use swarm_ctl_flags::since;
 
 /// Flags for the lines to show.
 #[derive(Debug, clap::Args)]
@@ -66,7 +65,7 @@ pub fn seconds(flag: &str, text: &str) -> Outcome<String> {
     if text.is_empty() {
         return Ok(String::new());
     }
-    let time = since::parse(text, swarm_ctl_base::system::now());
+    let time = since::parse(text, system::now());
     let time = time.map_err(|why| Failure::Usage(format!("{flag} {text}: {why}")))?.as_millis();
     Ok(format!("{}.{:03}", time / 1000, time % 1000))
 }

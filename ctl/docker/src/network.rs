@@ -1,5 +1,10 @@
 //! `docker network …`: networks of the called node and of its cluster.
 
+use std::net::IpAddr;
+
+use clap::Subcommand;
+use ipnet::IpNet;
+use serde_json::{Value, json};
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
@@ -8,11 +13,6 @@ use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_flags::label;
 use swarm_ctl_flags::standalone::{pairs, set};
-
-use clap::Subcommand;
-use ipnet::IpNet;
-use serde_json::{Value, json};
-use std::net::IpAddr;
 
 use super::state::deleted;
 

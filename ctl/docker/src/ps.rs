@@ -1,14 +1,14 @@
 //! `container ls`: lists the containers that the called node knows.
 
 use serde_json::{Map, Value, json};
-use swarm_types::image::name::without_digest;
-use swarm_types::text::human::duration;
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_types::image::name::without_digest;
+use swarm_types::text::human::duration;
+use swarm_types::time::Timestamp;
 
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "On a manager, this includes task containers on all nodes.")]
@@ -84,7 +84,7 @@ pub async fn run(args: Args, api: &DockerApi) -> Outcome {
         .with("limit", last.map(|last| last.to_string()).unwrap_or_default())
         .filtered(&args.filter)?;
     let listed = api.get(route).await?;
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let rows = listed.as_array().into_iter().flatten();
     let row = |container: &Value| {
         let mut row = row(container, args.no_trunc, now);

@@ -3,7 +3,6 @@
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
-
 use swarm_ctl_container::attach::{Start, connect, start};
 use swarm_ctl_container::detach_keys::DetachKeys;
 

@@ -6,7 +6,6 @@ use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output::{self, human};
-
 use swarm_ctl_flags::standalone::limit::LimitFlags;
 use swarm_ctl_flags::standalone::restart;
 

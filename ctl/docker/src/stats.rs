@@ -4,7 +4,6 @@ use std::io::IsTerminal;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Listing, Row};

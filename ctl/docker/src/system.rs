@@ -5,6 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
+use swarm_ctl_base::docker_name;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::template::Template;
@@ -137,10 +138,7 @@ pub async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
     if formatted(&args.format, &info)? {
         return Ok(());
     }
-    output::text(&format!(
-        "Client:\n Version:    {}\n Debug Mode: false\n\nServer:\n",
-        swarm_ctl_base::docker_name::VERSION
-    ));
+    output::text(&format!("Client:\n Version:    {}\n Debug Mode: false\n\nServer:\n", docker_name::VERSION));
     for (name, place) in FIELDS {
         let text = match info.pointer(place) {
             None | Some(Value::Null) => continue,
@@ -158,7 +156,7 @@ pub async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
 }
 
 pub async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
-    let version = swarm_ctl_base::docker_name::VERSION;
+    let version = docker_name::VERSION;
     let arch = go_architecture(std::env::consts::ARCH);
     let client = json!({
         "Version": version, "ApiVersion": API, "DefaultAPIVersion": API, "GitCommit": "", "GoVersion": "", "Os": "linux",

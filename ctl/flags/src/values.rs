@@ -5,6 +5,7 @@ mod table;
 
 use clap::Parser;
 use serde_json::{Value, json};
+use swarm_ctl_base::output;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::{request, standalone};
 use swarm_stack::{Choice, Source};
@@ -58,7 +59,7 @@ fn value(kind: Kind, spec: &ServiceSpec) -> String {
     match kind {
         Duration => duration::format(spec.update.delay),
         Size => task.container.shm_bytes.to_string(),
-        Cpus => swarm_ctl_base::output::human::cpus(task.resources.limits.nano_cpus),
+        Cpus => output::human::cpus(task.resources.limits.nano_cpus),
         Ratio => spec.update.max_failure_permille.to_string(),
         Command => task.container.entrypoint.join("|"),
         Ports => ports(&spec.endpoint.ports),

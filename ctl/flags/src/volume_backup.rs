@@ -1,8 +1,7 @@
 //! Flags for the backups of a volume, shared by `volume create` and `volume update`.
 
-use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
-
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct BackupFlags {

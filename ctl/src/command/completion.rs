@@ -4,10 +4,9 @@
 use std::fmt::Write;
 
 use clap_complete::Shell;
+use swarm_ctl_admin::admin_cert;
 use swarm_ctl_cluster::events;
 use swarm_gateway_model::filter::{container, data, image, network, node, prune, service, task, volume};
-
-use swarm_ctl_admin::admin_cert;
 
 const NAMES: &str = include_str!("completion/names.bash");
 

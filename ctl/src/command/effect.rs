@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use swarm_ctl_base::error::Failure;
 use swarm_ctl_base::output::printed;
+use swarm_ctl_base::{arguments, docker_name};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::docker_line::{self, Line};
@@ -103,9 +104,7 @@ impl Runner {
         self.daemon.take();
         printed::take();
         let failure = match parse::parse_by(&mut self.command, &words) {
-            Err(said) => {
-                Some(Failure::Program(swarm_ctl_base::arguments::exit_code(&said), said.to_string()))
-            }
+            Err(said) => Some(Failure::Program(arguments::exit_code(&said), said.to_string())),
             Ok(cli) => {
                 let running = Box::pin(super::run(cli.called_as(Some(called))));
                 let ended = self.runtime.block_on(async { tokio::time::timeout(LIMIT, running).await });
@@ -118,7 +117,7 @@ impl Runner {
         };
         lines.extend(text(">", &printed.out).into_iter().chain(text("!", &printed.err)));
         if let Some(failure) = failure {
-            let line = swarm_ctl_base::docker_name::renamed(&failure.line().unwrap_or_default());
+            let line = docker_name::renamed(&failure.line().unwrap_or_default());
             lines.extend(text("!", line.as_bytes()));
             lines.push(format!("exit {}", failure.exit_code()));
         }

@@ -1,19 +1,13 @@
-//! The commands: a directory for each noun and a file for each verb.
+//! The list of all commands, and the groups whose commands come from several crates.
 
-#[cfg(test)]
-mod accepted;
 mod completion;
-mod docker_group;
-#[cfg(test)]
-mod dry_run_tests;
+mod docker;
 #[cfg(test)]
 mod effect;
-mod image_group;
+mod image;
 mod man;
 #[cfg(test)]
 mod reference;
-#[cfg(test)]
-mod refused;
 #[cfg(test)]
 mod remedy;
 pub(crate) mod similar_name;
@@ -22,39 +16,19 @@ mod system;
 use std::ffi::OsString;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use swarm_ctl_admin::admin_cert;
-use swarm_ctl_admin::alert;
-use swarm_ctl_admin::backup;
-use swarm_ctl_admin::check;
-use swarm_ctl_admin::context;
-use swarm_ctl_admin::info;
-use swarm_ctl_admin::node;
-use swarm_ctl_admin::swarm;
-use swarm_ctl_admin::ui;
-use swarm_ctl_admin::upgrade;
-use swarm_ctl_admin::version;
-use swarm_ctl_cluster::address;
-use swarm_ctl_cluster::data;
-use swarm_ctl_cluster::domain;
-use swarm_ctl_cluster::login;
-use swarm_ctl_cluster::network;
-use swarm_ctl_cluster::schedule;
-use swarm_ctl_cluster::service;
-use swarm_ctl_cluster::stack;
-use swarm_ctl_cluster::task;
-use swarm_ctl_cluster::task::short;
-use swarm_ctl_cluster::volume;
-use swarm_ctl_cluster::why;
-use swarm_ctl_host::adopt;
-use swarm_ctl_host::dev;
-use swarm_sys::build;
-use swarm_sys::error::chain;
-use swarm_types::data::DataKind;
-
+use swarm_ctl_admin::{admin_cert, alert, backup, check, context, info, node, swarm, ui, upgrade, version};
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::docker_name::Called;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_cluster::task::short;
+use swarm_ctl_cluster::{address, data, domain, login, network, schedule, service, stack, task, volume, why};
+use swarm_ctl_docker::plugin;
+use swarm_ctl_host::{adopt, dev};
+use swarm_sys::build;
+use swarm_sys::error::chain;
+use swarm_types::data::DataKind;
 
 /// Runs containers on a cluster of machines
 #[derive(Debug, Parser)]
@@ -140,7 +114,7 @@ enum Command {
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     #[command(flatten)]
-    Container(short::ContainerCommand),
+    TaskShort(short::TaskShort),
     #[command(flatten)]
     OwnContainer(swarm_ctl_docker::ContainerShort),
     #[command(flatten)]
@@ -149,16 +123,16 @@ enum Command {
     #[command(name = "container", subcommand)]
     ContainerGroup(swarm_ctl_docker::ContainerCommand),
     /// Run Compose services as containers on this node
-    Compose(swarm_ctl_docker::plugin::Args),
+    Compose(plugin::Args),
     /// Run Docker's commands, even where swarmctl has its own with that name
     #[command(subcommand)]
-    Docker(docker_group::DockerCommand),
+    Docker(docker::DockerCommand),
     /// Manage networks between tasks
     #[command(subcommand)]
     Network(network::NetworkCommand),
     /// Manage the images on the nodes
     #[command(subcommand)]
-    Image(image_group::ImageCommand),
+    Image(image::ImageCommand),
     /// Log in to a registry; credentials are stored in Docker's configuration
     Login(login::Args),
     /// Log out of a registry
@@ -219,7 +193,7 @@ impl Cli {
 /// # Errors
 /// Docker's command has not all of the flags.
 pub(crate) async fn for_containers(cli: Cli, words: &[OsString]) -> Result<Cli, clap::Error> {
-    let Command::Container(command) = &cli.command else { return Ok(cli) };
+    let Command::TaskShort(command) = &cli.command else { return Ok(cli) };
     let names = command.names();
     if names.is_empty() || !short::are_standalone(&names, &cli.globals).await {
         return Ok(cli);
@@ -260,7 +234,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Domain(command) => domain::run(command, globals).await,
         Command::Address(command) => Box::pin(address::run(command, globals)).await,
         Command::Volume(command) => volume::run(command, globals).await,
-        Command::Container(command) => Box::pin(short::run(command, globals)).await,
+        Command::TaskShort(command) => Box::pin(short::run(command, globals)).await,
         Command::OwnContainer(command) => {
             Box::pin(swarm_ctl_docker::run_short(command, &DockerApi::new(globals)?)).await
         }
@@ -271,9 +245,9 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
             Box::pin(swarm_ctl_docker::run_container(command, &DockerApi::new(globals)?)).await
         }
         Command::Compose(args) => Box::pin(swarm_ctl_compose::run(args, globals)).await,
-        Command::Docker(command) => Box::pin(docker_group::run(command, globals)).await,
+        Command::Docker(command) => Box::pin(docker::run(command, globals)).await,
         Command::Network(command) => Box::pin(network::run(command, globals)).await,
-        Command::Image(command) => Box::pin(image_group::run(command, globals)).await,
+        Command::Image(command) => Box::pin(image::run(command, globals)).await,
         Command::Login(args) => login::run(args, globals).await,
         Command::Logout(args) => login::logout(&args),
         Command::System(command) => system::run(command, globals).await,
@@ -281,7 +255,7 @@ pub(crate) async fn run(cli: Cli) -> Outcome {
         Command::Dev(command) => develop(command, globals).await,
         Command::AdminCert(args) => admin_cert::run(args, globals).await,
         Command::Completion(args) => {
-            swarm_ctl_base::output::bytes(&completion::script(&args));
+            output::bytes(&completion::script(&args));
             Ok(())
         }
         Command::Man(args) => man::run(&args),

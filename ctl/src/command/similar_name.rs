@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_ctl_admin::node;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{self, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_cluster::service;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest};
-
-use swarm_ctl_admin::node;
 
 /// Time for which the exit of a failed command may be delayed.
 const PATIENCE: Duration = Duration::from_secs(2);

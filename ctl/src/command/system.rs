@@ -9,6 +9,7 @@ use std::os::unix::net::UnixStream;
 use clap::Subcommand;
 use futures::future::join_all;
 use serde_json::json;
+use swarm_ctl_admin::info;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
@@ -19,8 +20,6 @@ use swarm_ctl_cluster::events;
 use swarm_ctl_container::image_node::{Nodes, chosen};
 use swarm_ctl_docker::system as docker;
 use swarm_proto::v1::{DiskUsage, GetDiskUsageRequest};
-
-use swarm_ctl_admin::info;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SystemCommand {

@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use clap::CommandFactory;
 use futures::Stream;
+use swarm_ctl_base::client;
+use swarm_ctl_docker::buildx;
 use swarm_proto::v1;
 use swarm_proto::v1::control_server::{Control, ControlServer};
 use swarm_types::cluster::ClusterSpec;
@@ -22,8 +24,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::*;
 
+mod accepted;
+mod dry_run;
 #[path = "../../../tests/releases/grammar.rs"]
 mod grammar;
+mod refused;
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -358,7 +363,7 @@ fn every_flag_of_a_release_is_accepted() {
     // Compose and buildx have parsers of their own.
     let described = Cli::described().mut_subcommand("docker", |docker| {
         let docker = docker.mut_subcommand("compose", |_| swarm_ctl_compose::Line::command());
-        docker.mut_subcommand("buildx", |_| swarm_ctl_docker::buildx::Buildx::command())
+        docker.mut_subcommand("buildx", |_| buildx::Buildx::command())
     });
     assert_eq!(grammar::refused(described), [""; 0]);
 }
@@ -524,7 +529,7 @@ async fn the_ingress_network_goes_when_the_user_is_sure() {
         let served = Served::new(Fake::default());
         let cli = served.cli(line);
         let Command::Network(network::NetworkCommand::Rm(args)) = cli.command else { panic!("{line}") };
-        let client = swarm_ctl_base::client::Client::connect(&cli.globals).await.unwrap();
+        let client = client::Client::connect(&cli.globals).await.unwrap();
         assert!(network::rm::run_asking(args, &client, &ask).await.is_ok(), "{line}");
         assert_eq!(*served.fake.removed.lock().unwrap(), removed, "{line} {yes}");
         let questions = questions.into_inner().unwrap();

@@ -1,14 +1,14 @@
 //! `swarmctl admin-cert --ls`: lists the valid certificates of admins.
 
 use serde_json::json;
-use swarm_gateway_model::filter::Filters;
-use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::{level, system};
+use swarm_gateway_model::filter::Filters;
+use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
+use swarm_types::time::Timestamp;
 
 const COLUMNS: &[Column] = &[
     Column { field: "Name", header: "NAME" },
@@ -30,11 +30,11 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
     if !answer.lists_admin_certificates {
         return Err(Failure::Refused(format!(
             "list admin certificates: the leader runs an older release that cannot list them: {}",
-            swarm_ctl_base::level::UPGRADE_MANAGERS
+            level::UPGRADE_MANAGERS
         )));
     }
     let all = answer.cluster.unwrap_or_default().admin_certificates;
-    output::text(&listing(all, &filters, swarm_ctl_base::system::now()).render(format)?);
+    output::text(&listing(all, &filters, system::now()).render(format)?);
     Ok(())
 }
 

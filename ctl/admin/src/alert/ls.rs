@@ -5,6 +5,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_proto::v1::{self, ListAlertsRequest};
 use swarm_types::alert::Alerts;
 use swarm_types::time::Timestamp;
@@ -28,7 +29,7 @@ const COLUMNS: &[Column] = &[
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let answer = client.control().list_alerts(ListAlertsRequest::default()).await?.into_inner();
     let alerts: Alerts = answer.alerts.unwrap_or_default().into();
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     output::text(&listing(&alerts, now).render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {
         let recovered = Alerts::from(v1::Alerts { all: answer.recovered, ..v1::Alerts::default() });

@@ -10,9 +10,8 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_proto::v1::{ChangeAlertsRequest, TestAlertsRequest};
-
 use swarm_ctl_flags::duration;
+use swarm_proto::v1::{ChangeAlertsRequest, TestAlertsRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum AlertCommand {

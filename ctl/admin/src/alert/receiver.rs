@@ -1,13 +1,12 @@
 //! `swarmctl alert send-to` and `alert receivers`: where messages about alerts go.
 
 use serde_json::json;
-use swarm_proto::v1::{AlertReceiver, Alerts, ChangeAlertsRequest, ListAlertsRequest};
-use swarm_types::alert::MessageFormat;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_proto::v1::{AlertReceiver, Alerts, ChangeAlertsRequest, ListAlertsRequest};
+use swarm_types::alert::MessageFormat;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  swarmctl alert send-to https://hooks.slack.com/services/…\n  \

@@ -8,6 +8,7 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_types::time::Timestamp;
 
 use super::contents::{Contents, KINDS};
@@ -50,7 +51,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let keys = args.key.keys(&about, Some(globals)).await?;
     let (about, contents) = Contents::read(&args.file, &file, &keys)?;
     if args.format.format.is_none() && !args.format.quiet {
-        output::text(&heading(&about, swarm_ctl_base::system::now()));
+        output::text(&heading(&about, system::now()));
     }
     output::text(&listing(&contents).render(&args.format)?);
     Ok(())

@@ -1,11 +1,10 @@
 //! `swarmctl backup key`: shows the key that opens the cluster's backups.
 
-use swarm_proto::v1::GetBackupKeysRequest;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_proto::v1::GetBackupKeysRequest;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

@@ -8,6 +8,7 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_proto::v1::{GetBackupTargetRequest, ListBackupsRequest, ListVolumeBackupsRequest, OwnBackup};
 use swarm_types::time::Timestamp;
 
@@ -51,7 +52,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
         Ok(copies) => backups.extend(copies),
         Err(why) => output::warnings(&[format!("cannot list the copies in the backup target: {why}")]),
     }
-    output::text(&listing(&backups, swarm_ctl_base::system::now()).render(&args.format)?);
+    output::text(&listing(&backups, system::now()).render(&args.format)?);
     super::warn_of_unseen_key(&client).await;
     Ok(())
 }

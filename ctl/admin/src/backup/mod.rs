@@ -13,15 +13,14 @@ mod target;
 mod volumes;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, system};
 use swarm_proto::v1::{Cluster, GetClusterRequest, ManagerStatus};
 use swarm_types::defaults::FIRST_BACKUP;
 use swarm_types::node::{Node, Role};
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::endpoint::Globals;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 
 pub(crate) use ls::copies;
 pub(crate) use swarm_backup::UNSEEN_KEY;
@@ -79,7 +78,7 @@ pub(crate) fn is_key_unseen(cluster: &Cluster, nodes: &[(Node, Option<ManagerSta
     let created_at = Timestamp(cluster.meta.as_ref().map_or(0, |meta| meta.created_at_ms));
     let is_older = |node: &Node| node.role == Role::Manager && node.description.container_level < LEVEL;
     !cluster.backup_key_shown
-        && created_at.plus(FIRST_BACKUP) <= swarm_ctl_base::system::now()
+        && created_at.plus(FIRST_BACKUP) <= system::now()
         && !nodes.iter().any(|(node, _)| is_older(node))
 }
 

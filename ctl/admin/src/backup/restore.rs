@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{level, output};
+use swarm_ctl_cluster::data;
 use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
 use swarm_proto::v1::cluster_change::Change;
 use swarm_proto::v1::object::Object;
@@ -70,7 +71,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             args.from.display()
         ))
     })?;
-    swarm_ctl_base::level::check(client, swarm_ctl_base::level::added(None, &spec)).await?;
+    level::check(client, level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
     let (is_new, warnings) = match Box::pin(create(client, &name, spec.clone(), saved)).await {
@@ -141,7 +142,7 @@ async fn data(args: &Args, kind: &str, contents: &Contents, client: &Client) -> 
             let entry = control.get_data(request).await?.into_inner().entry.unwrap_or_default();
             let present = entry.object.and_then(|object| object.spec).unwrap_or_default();
             let request = change(of, present, spec).map_err(Failure::Refused)?;
-            output::line(&swarm_ctl_cluster::data::update::send(client, request).await?.id);
+            output::line(&data::update::send(client, request).await?.id);
         }
         Err(status) if status.code() == tonic::Code::AlreadyExists => return Err(there(&status)),
         answer => output::line(&answer?.into_inner().id),

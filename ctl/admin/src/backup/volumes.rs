@@ -1,13 +1,13 @@
 //! `swarmctl backup ls --volumes`: lists the backups of volumes.
 
 use serde_json::json;
-use swarm_proto::v1::{ListVolumeBackupsRequest, VolumeBackup};
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_proto::v1::{ListVolumeBackupsRequest, VolumeBackup};
+use swarm_types::time::Timestamp;
 
 const COLUMNS: &[Column] = &[
     Column { field: "ID", header: "ID" },
@@ -30,7 +30,7 @@ const SHORT: usize = 8;
 pub(super) async fn list(volumes: &[String], format: &Format, client: &Client) -> Outcome {
     let found = client.control().list_volume_backups(ListVolumeBackupsRequest {}).await?.into_inner();
     output::warnings(&found.warnings);
-    output::text(&listing(&found.backups, volumes, swarm_ctl_base::system::now()).render(format)?);
+    output::text(&listing(&found.backups, volumes, system::now()).render(format)?);
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::system;
 use swarm_ctl_cluster::{address, domain, volume};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
@@ -279,10 +280,10 @@ async fn machine(client: &Client, node: &str) -> Result<Machine, NoMachine> {
     };
     // The first call may have to open a connection, which would falsify the comparison of the clocks.
     request().await?;
-    let sent = swarm_ctl_base::system::now();
+    let sent = system::now();
     let state = request().await?;
     Ok(Machine {
-        clock: Clock::read(Timestamp(state.clock_ms), sent, swarm_ctl_base::system::now()),
+        clock: Clock::read(Timestamp(state.clock_ms), sent, system::now()),
         now: Timestamp(state.clock_ms),
         disk_bytes: state.disk_bytes,
         free_disk_bytes: state.free_disk_bytes,

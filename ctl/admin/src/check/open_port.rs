@@ -1,9 +1,8 @@
 //! Published ports that are open although rules of their host close them: the cluster has `--published-ports=open`.
 
+use swarm_ctl_base::client::Client;
 use swarm_proto::v1::NodeNetworkCheck;
 use swarm_types::network::published_ports::OPEN_PORTS;
-
-use swarm_ctl_base::client::Client;
 
 /// Command that closes such ports.
 pub(super) const REMEDY: &str = "swarmctl update --published-ports=firewall";

@@ -7,16 +7,15 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde_json::json;
+use swarm_ctl_base::endpoint::{Context, Contexts, Globals, local_cluster};
+use swarm_ctl_base::error::{Failure, Outcome, Several};
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::{client, endpoint, output, text_file};
 use swarm_identity::credentials::Credentials;
 use swarm_sys::error::chain;
 
 use docker::Endpoint;
-use swarm_ctl_base::endpoint::{Context, Contexts, Globals, local_cluster};
-use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
-use swarm_ctl_base::text_file;
 
 #[derive(Debug, Subcommand)]
 pub enum ContextCommand {
@@ -153,7 +152,7 @@ pub fn run(command: ContextCommand, globals: &Globals) -> Outcome {
         ContextCommand::Inspect { flags, names } => inspect(&contexts, &flags, names, globals),
         ContextCommand::Rm { force, names } => remove(&contexts, force, &names),
         ContextCommand::Show => {
-            output::line(&selected(globals).ok_or_else(swarm_ctl_base::client::nothing_chosen)?);
+            output::line(&selected(globals).ok_or_else(client::nothing_chosen)?);
             Ok(())
         }
     }
@@ -256,7 +255,7 @@ fn export(contexts: &Contexts, name: &str, file: Option<PathBuf>) -> Outcome {
             file.display()
         )));
     }
-    swarm_ctl_base::endpoint::put(&file, &archive)?;
+    endpoint::put(&file, &archive)?;
     output::note(&format!("Written file \"{}\"", file.display()));
     Ok(())
 }
@@ -267,7 +266,7 @@ fn selected(globals: &Globals) -> Option<String> {
     if globals.docker.is_some() && globals.host.is_some() {
         return Some("default".into());
     }
-    let socket = swarm_ctl_base::endpoint::DEFAULT_SOCKET.trim_start_matches("unix://");
+    let socket = endpoint::DEFAULT_SOCKET.trim_start_matches("unix://");
     globals.context().or_else(|| std::path::Path::new(socket).exists().then(|| "default".into()))
 }
 
@@ -278,7 +277,7 @@ fn current(globals: &Globals) -> String {
 /// Returns the endpoint of the context `default`, if that has no file.
 fn default_endpoint(globals: &Globals) -> String {
     let host = globals.host.clone().filter(|_| globals.docker.is_some());
-    host.unwrap_or_else(|| swarm_ctl_base::endpoint::DEFAULT_SOCKET.into())
+    host.unwrap_or_else(|| endpoint::DEFAULT_SOCKET.into())
 }
 
 fn listing(contexts: &Contexts, globals: &Globals) -> Outcome<Listing> {

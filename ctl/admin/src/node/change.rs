@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{level, output};
 use swarm_ctl_cluster::dry_run::{self, Command};
 use swarm_ctl_flags::label;
 use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
@@ -169,7 +169,7 @@ pub async fn change(
             return Ok(None);
         }
         if (role, node.spec.role) == (Role::Worker, Role::Manager) {
-            Box::pin(swarm_ctl_base::level::check_promotion(client, &node)).await?;
+            Box::pin(level::check_promotion(client, &node)).await?;
         }
         let request = UpdateNodeRequest {
             node_id: node.id.to_string(),

@@ -3,7 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::inspect::{self, InspectFlags};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{output, system};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -27,12 +27,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let (node, manager) = super::entry(entry)?;
         match pretty {
             true => {
-                found.sheet(output::pretty::node(
-                    &node,
-                    manager.as_ref(),
-                    &problems,
-                    swarm_ctl_base::system::now(),
-                ));
+                found.sheet(output::pretty::node(&node, manager.as_ref(), &problems, system::now()));
             }
             false => found.object(output::inspect::node(&node, manager.as_ref(), &problems)),
         }

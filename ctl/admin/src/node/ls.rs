@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::level;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
@@ -44,8 +45,8 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = client.own_node().await;
     let mut warnings = shared_names(&nodes);
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    if let Some(advice) = answer.level.as_ref().and_then(swarm_ctl_base::level::held_back) {
-        warnings.push(Box::pin(swarm_ctl_base::level::with_demotions(client, advice)).await);
+    if let Some(advice) = answer.level.as_ref().and_then(level::held_back) {
+        warnings.push(Box::pin(level::with_demotions(client, advice)).await);
     }
     let cluster = answer.cluster.unwrap_or_default();
     if backup::is_key_unseen(&cluster, &nodes) {

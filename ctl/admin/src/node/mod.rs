@@ -8,13 +8,12 @@ mod rm;
 mod volumes;
 
 use clap::Subcommand;
-use swarm_proto::convert::Malformed;
-use swarm_proto::v1;
-use swarm_types::node::{Node, Role};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_proto::convert::Malformed;
+use swarm_proto::v1;
+use swarm_types::node::{Node, Role};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {

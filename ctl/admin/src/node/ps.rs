@@ -2,7 +2,6 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Outcome, Several};
-
 use swarm_ctl_cluster::task::listing::{self, TaskFlags};
 
 #[derive(Debug, clap::Args)]

@@ -5,11 +5,10 @@ use std::io::IsTerminal;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::{accepted, confirmed};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{level, output};
+use swarm_ctl_cluster::volume;
 use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
 use tonic::Code;
-
-use swarm_ctl_cluster::volume;
 
 /// Change of a node that makes its tasks leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +21,7 @@ pub(super) enum Change {
 /// user accepts them on a terminal.
 pub(super) async fn moves(client: &Client, node: &str, is_requested: bool) -> Outcome<Vec<SuggestedMove>> {
     if is_requested {
-        Box::pin(swarm_ctl_base::level::check_leader(client, "--move-volumes")).await?;
+        Box::pin(level::check_leader(client, "--move-volumes")).await?;
     } else if !is_interactive() {
         return Ok(Vec::new());
     }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::output::human;
+use swarm_ctl_base::ssh::quoted;
 use swarm_types::cluster::port_conflict::{UsedPorts, conflict};
 use swarm_types::cluster::version;
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_base::output::human;
-use swarm_ctl_base::ssh::quoted;
 
 /// Command line of `swarmctl` on a machine, for the machine's own daemon.
 pub(crate) const SWARMCTL: &str = "env PATH=/usr/local/bin:/usr/bin:/bin swarmctl -H unix:///run/swarmd.sock";

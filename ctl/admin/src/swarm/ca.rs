@@ -5,9 +5,9 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{Context, Contexts, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
-use swarm_ctl_base::text_file;
+use swarm_ctl_base::{output, text_file};
 use swarm_ctl_cluster::settings;
+use swarm_ctl_flags::duration;
 use swarm_identity::credentials::Credentials;
 use swarm_proto::v1::{
     Cluster, GetClusterRequest, IssueAdminCertificateRequest, ListNodesRequest, UpdateClusterRequest,
@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long)]
     rotate: bool,
     /// Validity period of node certificates from now on, at least 1h
-    #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = swarm_ctl_flags::duration::parse)]
+    #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
     /// Exit without waiting for the nodes
     #[arg(short, long)]

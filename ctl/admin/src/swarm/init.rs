@@ -12,9 +12,8 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::node::Availability;
 
 use super::over_ssh::{self, SshFlags};
-use super::restore;
 use super::settings::Settings;
-use super::unlock_key;
+use super::{restore, unlock_key};
 use crate::backup::source::KeyFlag;
 
 #[derive(Debug, clap::Args)]

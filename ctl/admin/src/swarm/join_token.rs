@@ -4,9 +4,8 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-use swarm_proto::v1::{GetJoinTokensRequest, UpdateClusterRequest};
-
 use swarm_ctl_cluster::settings;
+use swarm_proto::v1::{GetJoinTokensRequest, UpdateClusterRequest};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

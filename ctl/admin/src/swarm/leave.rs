@@ -1,11 +1,10 @@
 //! `swarmctl leave`: removes this node from its cluster.
 
-use swarm_proto::v1::LeaveRequest;
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_proto::v1::LeaveRequest;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

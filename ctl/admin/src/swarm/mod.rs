@@ -13,7 +13,6 @@ pub mod unlock_key;
 pub mod update;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 

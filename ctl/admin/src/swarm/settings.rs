@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_ctl_flags::{decimal, duration, label};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::LogDriver;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::domain::trusted_proxy::TrustedProxy;
 use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::valid::Invalid;
-
-use swarm_ctl_flags::{decimal, duration, label};
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub(crate) struct Settings {

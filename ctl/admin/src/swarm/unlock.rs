@@ -1,11 +1,10 @@
 //! `swarmctl unlock`: gives a restarted manager the key for its own keys.
 
-use swarm_proto::v1::{InfoRequest, UnlockRequest};
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::prompt;
+use swarm_proto::v1::{InfoRequest, UnlockRequest};
 
 pub async fn run(globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;

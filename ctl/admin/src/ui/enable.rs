@@ -6,6 +6,8 @@ use clap::Parser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{level, output};
+use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
+use swarm_ctl_cluster::{domain, service};
 use swarm_ctl_flags::create::CreateFlags;
 use swarm_identity::server_certificate::self_signed;
 use swarm_proto::v1::{self, cluster_change::Change};
@@ -15,9 +17,6 @@ use swarm_types::meta::Annotations;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::web::{self, ARGUMENTS, IMAGE, PORT, PROGRAM, SECRET, SERVICE, URL_FLAG};
-
-use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
-use swarm_ctl_cluster::{domain, service};
 
 #[derive(Debug, clap::Args)]
 #[command(

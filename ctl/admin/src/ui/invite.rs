@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde_json::json;
-use swarm_proto::v1::InviteRequest;
-use swarm_types::rights::Rights;
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::duration;
+use swarm_proto::v1::InviteRequest;
+use swarm_types::rights::Rights;
+use swarm_types::time::Timestamp;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long)]
     no_exec: bool,
     /// Time within which the link must be used [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = swarm_ctl_flags::duration::parse_long)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_long)]
     ttl: Option<Duration>,
     /// Print the link with its ID and expiry as JSON
     #[arg(long, value_parser = ["json"])]

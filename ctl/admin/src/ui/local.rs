@@ -16,14 +16,13 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{Globals, Target};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, own_certificate};
+use swarm_ctl_cluster::service::history;
 use swarm_proto::v1::GetClusterRequest;
 use swarm_web::{Cluster, KEY_LIFETIME, Server, User};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
-
-use swarm_ctl_cluster::service::history;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "local")]

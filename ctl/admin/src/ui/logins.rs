@@ -1,13 +1,12 @@
 //! `swarmctl ui logins` and `ui revoke`: list and end the logins of the web interface.
 
 use serde_json::json;
-use swarm_proto::v1::{ListLoginsRequest, RevokeLoginsRequest};
-use swarm_types::web::Login;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::{output, system};
+use swarm_proto::v1::{ListLoginsRequest, RevokeLoginsRequest};
+use swarm_types::web::Login;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -39,7 +38,7 @@ pub(super) async fn list(args: ListArgs, client: &Client) -> Outcome {
     let logins = listed.into_iter().map(|(id, login)| Login::try_from(login).map(|login| (id, login)));
     let mut logins = logins.collect::<Result<Vec<_>, _>>().map_err(|e| Failure::Refused(e.to_string()))?;
     logins.sort_by_key(|(_, login)| (login.user.clone(), login.created));
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let row = |(id, login): (String, Login)| {
         let Login { user, rights, kind, address, created, expires, digest: _ } = login;
         let values = [

@@ -7,6 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_identity::server_certificate::ServerCertificate;
 use swarm_types::web::{PORT, SECRET};
 use swarm_web::Server;
@@ -14,8 +16,6 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use managers::Managers;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 
 /// Time between two checks of the manager.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde_json::json;
-use swarm_proto::v1;
-use swarm_types::web::sso::{Provider, Rule};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::{output, text_file};
+use swarm_proto::v1;
+use swarm_types::web::sso::{Provider, Rule};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SsoCommand {

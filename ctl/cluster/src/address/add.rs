@@ -7,13 +7,12 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::retry::Retry;
+use swarm_ctl_flags::create::constraint;
 use swarm_proto::v1::address_entry::State;
 use swarm_proto::v1::{AddAddressRequest, AddressEntry};
 use swarm_types::network::floating::{self, FloatingSpec};
 use swarm_types::task::placement::Constraint;
 use tokio::time::{Instant, sleep};
-
-use swarm_ctl_flags::create::constraint;
 
 /// Longer than the time limit of a hook.
 const TIMEOUT: Duration = Duration::from_secs(75);

@@ -1,13 +1,13 @@
 //! `swarmctl address ls`: lists the floating addresses with their holders.
 
 use serde_json::json;
-use swarm_proto::v1::AddressEntry;
-use swarm_types::time::Timestamp;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_proto::v1::AddressEntry;
+use swarm_types::time::Timestamp;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -29,7 +29,7 @@ const COLUMNS: &[Column] = &[
 const SINCE: usize = 3;
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let (entries, now) = (super::list(client).await?, swarm_ctl_base::system::now());
+    let (entries, now) = (super::list(client).await?, system::now());
     let listing = Listing { columns: COLUMNS, rows: entries.iter().map(|entry| row(entry, now)).collect() };
     output::text(&listing.render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {

@@ -5,14 +5,13 @@ mod ls;
 mod rm;
 
 use clap::Subcommand;
-use swarm_proto::refusal::Refusal;
-use swarm_proto::v1::{AddressEntry, ListAddressesRequest};
-use tonic::{Code, Status};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::level::UPGRADE_MANAGERS;
+use swarm_proto::refusal::Refusal;
+use swarm_proto::v1::{AddressEntry, ListAddressesRequest};
+use tonic::{Code, Status};
 
 #[derive(Debug, Subcommand)]
 pub enum AddressCommand {

@@ -2,12 +2,11 @@
 
 use std::net::IpAddr;
 
-use swarm_proto::v1::RemoveAddressRequest;
-use swarm_types::network::floating;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_proto::v1::RemoveAddressRequest;
+use swarm_types::network::floating;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -1,13 +1,12 @@
 //! `swarmctl secret inspect` and `swarmctl config inspect`: show the details of secrets or configs.
 
-use swarm_proto::convert::Malformed;
-use swarm_proto::v1::DataEntry;
-use swarm_types::data::{DataKind, DataObject};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_ctl_base::output;
+use swarm_proto::convert::Malformed;
+use swarm_proto::v1::DataEntry;
+use swarm_types::data::{DataKind, DataObject};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

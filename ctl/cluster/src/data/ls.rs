@@ -5,6 +5,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::data::{LIST, fits};
 use swarm_proto::v1::{self, DataEntry, ListDataRequest};
@@ -51,7 +52,7 @@ pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome 
     let request =
         ListDataRequest { kind: v1::DataKind::from(kind).into(), all: args.all, knows_stacks: true };
     let entries = client.control().list_data(request).await?.into_inner().data;
-    output::text(&listing(kind, entries, &filters, swarm_ctl_base::system::now())?.render(&args.format)?);
+    output::text(&listing(kind, entries, &filters, system::now())?.render(&args.format)?);
     Ok(())
 }
 

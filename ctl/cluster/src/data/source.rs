@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::{IsTerminal, Read};
 use std::path::Path;
 
-use swarm_types::data::{Content, DataKind};
-
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_types::data::{Content, DataKind};
 
 /// Reads the whole content without any change. No newline is added or removed.
 pub(super) fn read(kind: DataKind, path: &Path) -> Outcome<Content> {

@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use swarm_proto::v1::{ListDomainsRequest, SetAcmeAccountRequest};
-use swarm_types::domain::acme;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, text_file};
+use swarm_proto::v1::{ListDomainsRequest, SetAcmeAccountRequest};
+use swarm_types::domain::acme;
 
 /// Name for the cluster's own authority.
 const CLUSTER: &str = "cluster";

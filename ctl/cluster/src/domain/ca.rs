@@ -1,10 +1,9 @@
 //! `swarmctl domain ca`: prints the certificate of the cluster's authority.
 
-use swarm_proto::v1::GetClusterRequest;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_proto::v1::GetClusterRequest;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,10 +1,9 @@
 //! `swarmctl domain check`: looks up where a domain leads, and names what is wrong.
 
-use swarm_proto::v1::{CheckDomainRequest, DomainFinding};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_proto::v1::{CheckDomainRequest, DomainFinding};
 
 #[derive(Debug, clap::Args)]
 #[command(

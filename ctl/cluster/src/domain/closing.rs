@@ -1,13 +1,12 @@
 //! Lists the sites of Traefik's labels that close when the managers are upgraded, because their entry points may be private.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{DomainEntry, GetClusterRequest, ListDomainsRequest, ListServicesRequest};
 use swarm_types::domain::is_port_of_domains;
 use swarm_types::meta::Labels;
 use swarm_types::service::ServiceSpec;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
 
 /// Entry points that managers of this version take for public while no Traefik runs.
 const PUBLIC: [&str; 4] = ["web", "websecure", "http", "https"];

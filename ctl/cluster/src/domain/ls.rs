@@ -3,8 +3,8 @@
 use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::{output, system};
 use swarm_proto::v1::{DomainEntry, ListDomainsRequest};
 use swarm_types::domain::Domain;
 use swarm_types::text::human;
@@ -29,7 +29,7 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let answer = client.control().list_domains(ListDomainsRequest {}).await?.into_inner();
-    output::text(&listing(answer.domains, swarm_ctl_base::system::now()).render(&args.format)?);
+    output::text(&listing(answer.domains, system::now()).render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {
         answer.kept.iter().for_each(|kept| output::line(&format!("\n{kept}")));
         // On standard error, because scripts read the table.

@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_proto::v1::{
     ChangeMiddlewaresRequest, ChangeMiddlewaresResponse, ListMiddlewaresRequest, Middleware,
 };
@@ -14,10 +18,6 @@ use swarm_types::domain::middleware::{self, MIDDLEWARES, PROVIDER, TRANSPORTS};
 use swarm_types::meta::Labels;
 
 use file::Parts;
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 /// Kind of the entries that are no middlewares.
 const TRANSPORT: &str = "serverstransport";

@@ -11,13 +11,12 @@ pub mod served;
 pub use ls::closed;
 
 use clap::Subcommand;
-use swarm_types::domain::Domain;
-use swarm_types::task::Task;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::human;
+use swarm_types::domain::Domain;
+use swarm_types::task::Task;
 
 #[derive(Debug, Subcommand)]
 pub enum DomainCommand {

@@ -5,12 +5,12 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_ctl_container::image_node::{Nodes, with_image};
 use swarm_proto::v1::GetImageResponse;
 use swarm_types::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-use swarm_ctl_container::image_node::{Nodes, with_image};
 
 /// Maximum length of a step's text in the table.
 const STEP: usize = 45;
@@ -39,7 +39,7 @@ const COLUMNS: &[Column] = &[
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let (_, image) = with_image(client, &args.nodes, &args.image).await?;
-    let listing = listing(&image, args.no_trunc, swarm_ctl_base::system::now());
+    let listing = listing(&image, args.no_trunc, system::now());
     output::text(&listing.render(&args.format)?);
     Ok(())
 }

@@ -3,10 +3,9 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_container::image_node::{Nodes, with_image};
 use swarm_gateway_model::image::{self, Known};
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_container::image_node::{Nodes, with_image};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

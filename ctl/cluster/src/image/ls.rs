@@ -7,6 +7,8 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_ctl_container::image_node::Nodes;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{ImageFilter, LIST};
 use swarm_proto::v1::{
@@ -16,8 +18,6 @@ use swarm_proto::v1::{
 use swarm_types::image::name::{ImageName, digest_in};
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
-
-use swarm_ctl_container::image_node::Nodes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "On a worker, or outside a swarm, this lists the local images.")]
@@ -74,7 +74,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         Err(status) if only_own && status.code() == Code::FailedPrecondition => own(client, status).await?,
         Err(status) => return Err(status.into()),
     };
-    let (images, now) = (answer.nodes.iter().flat_map(|node| &node.images), swarm_ctl_base::system::now());
+    let (images, now) = (answer.nodes.iter().flat_map(|node| &node.images), system::now());
     let filter = ImageFilter::new(filters, images, now)?;
     let mut listing = listing(&answer.nodes, &filter, args.no_trunc, now);
     if args.digests {

@@ -7,6 +7,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_ctl_container::image_node::{Nodes, chosen};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{PRUNE, prune};
@@ -40,7 +41,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let wanted = prune(&Filters::from_flags(&args.filter, PRUNE)?, swarm_ctl_base::system::now())?;
+    let wanted = prune(&Filters::from_flags(&args.filter, PRUNE)?, system::now())?;
     let all = args.all || wanted.all;
     let what = if all { "all images without at least one service using them" } else { "all dangling images" };
     if !args.force && !confirmed(&format!("WARNING! This will remove {what} from the nodes."))? {

@@ -2,7 +2,7 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::text_file;
+use swarm_ctl_base::{registry, text_file};
 use swarm_ctl_container::image_node::Nodes;
 use swarm_proto::v1::{PullImageRequest, RegistryAuth};
 
@@ -24,7 +24,7 @@ pub struct Args {
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let nodes = args.nodes.references(client).await?;
     let auth = match args.username {
-        None => swarm_ctl_base::registry::login_for(&args.image),
+        None => registry::login_for(&args.image),
         Some(username) => Some(RegistryAuth { username, password: text_file::password_of_input()? }),
     };
     let request = PullImageRequest { image: args.image, nodes, auth, only_look: false };

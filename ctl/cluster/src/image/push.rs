@@ -2,11 +2,9 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
-use swarm_ctl_base::registry;
-use swarm_proto::v1::PushImageRequest;
-
+use swarm_ctl_base::{output, registry};
 use swarm_ctl_container::image_node::{Nodes, with_image};
+use swarm_proto::v1::PushImageRequest;
 
 #[derive(Debug, clap::Args)]
 #[command(

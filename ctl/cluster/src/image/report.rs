@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_proto::NODE_DOWN;
 use swarm_proto::v1::{ImageFailure, ImageProgress};
 use tonic::Streaming;
-
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 
 /// Last message of each node.
 #[derive(Debug, Default)]

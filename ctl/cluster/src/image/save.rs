@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_proto::v1::SaveImagesRequest;
-
 use swarm_ctl_container::image_node::{Nodes, with_image};
+use swarm_proto::v1::SaveImagesRequest;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl image save demo:1 | gzip > demo.tar.gz\n\

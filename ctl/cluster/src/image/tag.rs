@@ -4,9 +4,8 @@ use futures::future::join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_proto::v1::{GetImageRequest, TagImageRequest};
-
 use swarm_ctl_container::image_node::{Nodes, Ready, chosen, is_missing, skipped};
+use swarm_proto::v1::{GetImageRequest, TagImageRequest};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

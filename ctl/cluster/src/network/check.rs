@@ -1,13 +1,12 @@
 //! `swarmctl network check`: compares the expected network state of every node with the state of its kernel.
 
 use serde_json::json;
-use swarm_proto::v1::{CheckNetworksRequest, NodeNetworkCheck};
-use swarm_types::container::ContainerNetwork;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_proto::v1::{CheckNetworksRequest, NodeNetworkCheck};
+use swarm_types::container::ContainerNetwork;
 
 #[derive(Debug, clap::Args)]
 #[command(

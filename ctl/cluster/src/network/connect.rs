@@ -5,13 +5,12 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use swarm_proto::v1::{ConnectContainerRequest, ConnectContainerResponse};
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_proto::v1::{ConnectContainerRequest, ConnectContainerResponse};
 
 /// Directory in which `ip netns` stores its namespaces.
 const NAMED: &str = "/run/netns";

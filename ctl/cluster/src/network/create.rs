@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_proto::v1::{CreateNetworkRequest, PutNetworkConfigRequest};
-use swarm_types::network::{NetworkConfig, NetworkDriver, NetworkSpec};
-
 use swarm_ctl_flags::ipam::IpamFlags;
 use swarm_ctl_flags::label;
+use swarm_proto::v1::{CreateNetworkRequest, PutNetworkConfigRequest};
+use swarm_types::network::{NetworkConfig, NetworkDriver, NetworkSpec};
 
 /// Docker's name of the MTU option.
 pub(crate) const MTU: &str = "com.docker.network.driver.mtu";

@@ -1,12 +1,11 @@
 //! `swarmctl network disconnect`: disconnects a container that belongs to no task.
 
 use serde_json::json;
-use swarm_proto::v1::DisconnectContainerRequest;
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_proto::v1::DisconnectContainerRequest;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::CheckFirewallRequest;
 use swarm_types::network::Network;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::node::Node;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Time limit of the call.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -1,17 +1,16 @@
 //! `swarmctl network inspect`: shows the details of networks.
 
 use serde_json::Value;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::inspect::{Found, InspectFlags};
+use swarm_ctl_base::output;
 use swarm_proto::v1::GetNetworkResponse;
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -1,16 +1,15 @@
 //! `swarmctl network ls`: lists networks.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::network::{LIST, Listed, NetworkFilter, is_used};
 use swarm_types::container::ContainerNetwork;
 use swarm_types::network::Network;
 use swarm_types::valid::PREDEFINED;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

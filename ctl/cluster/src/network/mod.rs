@@ -16,16 +16,15 @@ pub(crate) mod unanswered;
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::endpoint::Globals;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::node_network::unfit_for_services;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetNetworkRequest, GetNetworkResponse, ListNetworksRequest};
 use swarm_types::container::ContainerNetwork;
 use swarm_types::id::NetworkId;
 use swarm_types::network::{Network, NetworkDriver};
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::endpoint::Globals;
-use swarm_ctl_base::error::{Failure, Outcome};
 
 #[derive(Debug, Subcommand)]
 pub enum NetworkCommand {

@@ -1,14 +1,13 @@
 //! `swarmctl network prune`: removes unused networks.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::confirm::confirmed;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{output, system};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::network::may_prune;
 use swarm_gateway_model::filter::prune::{PRUNE, PruneFilter};
 use swarm_types::network::Network;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::confirm::confirmed;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -23,7 +22,7 @@ pub struct Args {
 const WARNING: &str = "WARNING! This will remove all custom networks not used by at least one service.";
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let filter = PruneFilter::new(Filters::from_flags(&args.filter, PRUNE)?, swarm_ctl_base::system::now())?;
+    let filter = PruneFilter::new(Filters::from_flags(&args.filter, PRUNE)?, system::now())?;
     if !args.force && !confirmed(WARNING)? {
         return Err(Failure::Refused("network prune has been cancelled".into()));
     }

@@ -1,12 +1,11 @@
 //! `swarmctl network rm`: removes networks.
 
-use swarm_proto::v1::{RemoveNetworkConfigRequest, RemoveNetworkRequest};
-use swarm_types::container::ContainerNetwork;
-
 use swarm_ctl_base::client::{Client, on_this_machine};
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
+use swarm_proto::v1::{RemoveNetworkConfigRequest, RemoveNetworkRequest};
+use swarm_types::container::ContainerNetwork;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

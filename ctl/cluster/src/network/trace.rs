@@ -7,6 +7,7 @@ mod rules;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::publish;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
 use swarm_types::id::NodeId;
@@ -19,7 +20,6 @@ use swarm_types::task::Task;
 
 use name::Names;
 use path::{PortPath, World};
-use swarm_ctl_flags::publish;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::client::Client;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
 use swarm_types::network::endpoint::Port;
 use swarm_types::network::set::NetworkProblem;
-
-use swarm_ctl_base::client::Client;
 
 /// Maximum number of tasks that are listed by name, because all tasks of a service usually have the same problem.
 const SHOWN: usize = 2;

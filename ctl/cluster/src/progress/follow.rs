@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::retry::Retry;
+use swarm_ctl_base::{output, system};
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{ListNodesRequest, LogOptions, LogsRequest, WatchMessage, WatchRequest};
 use swarm_types::node::Node;
@@ -44,7 +45,7 @@ pub async fn follow(client: &Client, service: &str, flags: &WaitFlags, wait: Wai
     tokio::select! {
         outcome = watcher.run() => outcome,
         _ = tokio::signal::ctrl_c() => {
-            swarm_ctl_base::output::note(&format!(
+            output::note(&format!(
                 "Operation continuing in background.\nUse `swarmctl service ps {service}` to check progress."
             ));
             Err(Failure::Exit(130))
@@ -175,7 +176,7 @@ impl Watcher {
             text = notes.into_iter().flatten().fold(text, |text, note| format!("{text}; {note}"));
         }
         if let (What::RolledBack { .. }, Some(service)) = (&trouble.what, &self.progress.service) {
-            swarm_ctl_base::output::warnings(service.rollback_warnings());
+            output::warnings(service.rollback_warnings());
         }
         match trouble.exit_code() {
             Some(code) => Failure::Program(code, text),
@@ -184,7 +185,7 @@ impl Watcher {
     }
 
     fn judge(&mut self) -> Outcome<End> {
-        if let Some(text) = self.progress.runs_later(swarm_ctl_base::system::now()) {
+        if let Some(text) = self.progress.runs_later(system::now()) {
             self.screen.end(&text);
             return Ok(End::Converged);
         }
@@ -223,7 +224,7 @@ impl Watcher {
                 self.screen.end(if job { "job complete" } else { "verify: Service converged" });
                 if let Some(note) = self.progress.migration_note().filter(|_| self.progress.wait.rollback) {
                     let name = self.progress.service_name().unwrap_or(&self.service);
-                    swarm_ctl_base::output::note(&format!("Note: {name}: {note}"));
+                    output::note(&format!("Note: {name}: {note}"));
                 }
                 Ok(End::Converged)
             }

@@ -34,6 +34,7 @@ use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
+
 use v1::object::Object;
 use v1::watch_message::Message;
 

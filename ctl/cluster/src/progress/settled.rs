@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_ctl_base::client::Client;
+use swarm_ctl_base::system;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
 use swarm_types::service::{Service, UpdateState};
@@ -23,7 +24,7 @@ pub(crate) async fn settled(client: &Client, services: &[&Service]) -> BTreeSet<
     for task in listed.into_inner().tasks {
         tasks.entry(task.service_id.clone()).or_default().push(task);
     }
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let is_done =
         |service: &&&Service| is_settled(service, tasks.remove(service.id.as_str()).unwrap_or_default(), now);
     services.iter().filter(is_done).map(|service| service.id).collect()

@@ -1,5 +1,6 @@
 //! Error messages for a failed change of a service: the reason and the next step for the user.
 
+use swarm_ctl_base::output;
 use swarm_types::image::name::without_digest;
 use swarm_types::task::state::TaskState;
 
@@ -84,8 +85,7 @@ impl FailedTask {
         };
         let more = if oom_killed { " (OOM killed)" } else { "" };
         let words = details.last_words.as_deref().map(str::trim).filter(|words| !words.is_empty());
-        let words =
-            words.map(|words| format!(": \"{}\"", swarm_ctl_base::output::human::cut(words, MOST_WORDS)));
+        let words = words.map(|words| format!(": \"{}\"", output::human::cut(words, MOST_WORDS)));
         format!("code {code}{more}{}", words.unwrap_or_default())
     }
 

@@ -7,6 +7,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_types::job::cronjob_label;
 use swarm_types::job::run::Run;
 use swarm_types::service::Service;
@@ -43,7 +44,7 @@ const RUNS: &[Column] = &[
 ];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let (listing, notes) = match &args.service {
         Some(reference) => (runs(&service::get(client, reference).await?, now)?, Vec::new()),
         None => jobs(service::list(client).await?, now),

@@ -3,7 +3,6 @@
 mod ls;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;

@@ -2,9 +2,7 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level;
-use swarm_ctl_base::output;
-use swarm_ctl_base::text_file;
+use swarm_ctl_base::{level, output, system, text_file};
 use swarm_ctl_flags::create::CreateFlags;
 use swarm_gateway_model::name;
 use swarm_proto::v1::{CreateServiceRequest, cluster_change::Change};
@@ -52,9 +50,7 @@ pub struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let name = match &args.flags.name {
         Some(name) => name.clone(),
-        None => {
-            name::name(swarm_ctl_base::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?)
-        }
+        None => name::name(system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?),
     };
     let mut files = Vec::new();
     for path in &args.flags.env_file {

@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::registry;
+use swarm_ctl_container::image_node;
 use swarm_proto::v1::{
     ImageFailure, ImageInfo, ImageProgress, ListImagesRequest, NodeImages, PullImageRequest,
 };
@@ -12,9 +16,6 @@ use swarm_types::image::pin::{self, LIST_LIMIT, LOOKUP_LIMIT, Lookup};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::placement::Platform;
 use tonic::{Code, Status};
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::output::{self, human};
 
 /// Time after which the user learns what the command waits for.
 const SLOW: Duration = Duration::from_secs(3);
@@ -84,8 +85,8 @@ async fn images_of_nodes(client: &Client) -> Vec<NodeImages> {
 }
 
 async fn last_progress(client: &Client, image: &str) -> Result<ImageProgress, Status> {
-    let nodes = swarm_ctl_container::image_node::default_builder(client).await.into_iter().collect();
-    let auth = swarm_ctl_base::registry::login_for(image);
+    let nodes = image_node::default_builder(client).await.into_iter().collect();
+    let auth = registry::login_for(image);
     let request = PullImageRequest { image: image.to_owned(), nodes, auth, only_look: true };
     let mut stream = client.control().pull_image(request).await?.into_inner();
     while let Some(progress) = stream.message().await? {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{output, system};
 use swarm_types::service::rollout::Rollout;
 
 use crate::network;
@@ -32,7 +32,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             false => network::list(client).await?,
         };
         if pretty {
-            let sheet = output::pretty::service(&service, &networks, swarm_ctl_base::system::now());
+            let sheet = output::pretty::service(&service, &networks, system::now());
             found.sheet(sheet + &rollout.as_ref().map(output::pretty::rollout).unwrap_or_default());
             continue;
         }

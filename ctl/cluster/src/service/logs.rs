@@ -7,15 +7,14 @@ use std::collections::BTreeMap;
 
 use swarm_ctl_base::client::{Client, task_name};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{output, system};
+use swarm_ctl_container::logs::Lines;
 use swarm_ctl_flags::since;
 use swarm_proto::v1::logs_message::Message;
 use swarm_proto::v1::{GetTaskRequest, LogLine, LogOptions, LogsRequest};
 use swarm_types::task::Task;
 use swarm_types::text::search::Search;
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_container::logs::Lines;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -113,7 +112,7 @@ pub(crate) async fn show(
     tasks: Vec<String>,
     client: &Client,
 ) -> Outcome {
-    let since = args.since.as_deref().map(|text| since::parse(text, swarm_ctl_base::system::now()));
+    let since = args.since.as_deref().map(|text| since::parse(text, system::now()));
     let since = since.transpose().map_err(Failure::Usage)?.unwrap_or(Timestamp::ZERO);
     let options =
         LogOptions { tail: args.tail, since_ms: since.0, follow: args.follow, stdout: true, stderr: true };
@@ -123,7 +122,7 @@ pub(crate) async fn show(
     }
     let (grep, grep_any_case) = (args.texts().0.to_owned(), args.texts().1.to_owned());
     let request = LogsRequest { services, tasks, options: Some(options), grep, grep_any_case };
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let until =
         args.until.as_deref().map(|text| since::parse(text, now)).transpose().map_err(Failure::Usage)?;
     let mut reader = Reader { client, args, prefixes, incomplete: false, until };

@@ -1,6 +1,10 @@
 //! `swarmctl service ls`: lists services.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::service::{LIST, ServiceFilter};
 use swarm_proto::convert::Malformed;
@@ -8,11 +12,6 @@ use swarm_proto::v1::{ListServicesRequest, ServiceEntry};
 use swarm_types::image::name::without_digest;
 use swarm_types::network::port_source::PortSources;
 use swarm_types::service::Service;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -7,9 +7,8 @@ use swarm_ctl_flags::update::UpdateFlags;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 
-use super::Change;
 use super::image::{self, Looked};
-use super::registry_login;
+use super::{Change, registry_login};
 use crate::progress::{self, Wait, WaitFlags};
 use crate::volume::anonymous;
 use crate::{domain, dry_run, network};

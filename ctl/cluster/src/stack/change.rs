@@ -1,5 +1,8 @@
 //! Converts the steps of a plan to calls of the managers' API, and to text for users.
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::{
     ApplyRequest, ApplyResponse, ClusterChange, CreateDataRequest, CreateNetworkRequest,
     CreateServiceRequest, CreateVolumeRequest, DataKind as WireKind, RemoveDataRequest, RemoveNetworkRequest,
@@ -8,10 +11,6 @@ use swarm_proto::v1::{
 };
 use swarm_stack::StackService;
 use swarm_stack::plan::{Difference, Step};
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::{self, difference};
 
 /// Applies all changes, or none if one fails. `dry_run`: only checks whether they can be applied.
 pub async fn apply(client: &Client, changes: Vec<Change>, dry_run: bool) -> Outcome<ApplyResponse> {

@@ -6,6 +6,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_proto::v1::{AppliedChange, ApplyRequest, RollBackStackDataRequest, RolledBackVolume};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -29,8 +30,7 @@ pub(super) async fn preview(client: &Client, request: &RollBackStackDataRequest)
     let request = RollBackStackDataRequest { dry_run: true, ..request.clone() };
     let answer = client.control().roll_back_stack_data(request.clone()).await?.into_inner();
     if let Some(oldest) = answer.volumes.iter().map(|volume| Timestamp(volume.taken_at_ms)).min() {
-        let (number, age) =
-            (request.revision, human::ago(oldest, swarm_ctl_base::system::now()).to_lowercase());
+        let (number, age) = (request.revision, human::ago(oldest, system::now()).to_lowercase());
         output::note(&format!("Services and data return to their state before deploy {number}, {age}"));
     }
     answer.volumes.iter().for_each(|volume| output::note(&written(volume)));

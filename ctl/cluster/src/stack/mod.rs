@@ -23,7 +23,6 @@ mod rollback;
 mod upload;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::ListStacksRequest;
 use swarm_types::stack::{Deploy, DeployState, Stack};
 use tonic::Code;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
 
 /// Time between two reads of a deploy whose services have succeeded.
 const CHECK_EVERY: Duration = Duration::from_millis(20);

@@ -3,7 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::level::list_older_managers;
-use swarm_ctl_base::output;
+use swarm_ctl_base::{output, system};
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
     AppliedChange, ApplyRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
@@ -208,7 +208,7 @@ fn restarted(services: &[&Service], way: &[Return<'_>]) -> Vec<Followed> {
         })
     };
     let others = services.iter().copied().filter(|service| !is_changed(service));
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let follow = |service: &Service| Followed {
         id: service.id.to_string(),
         name: service.spec.annotations.name.clone(),

@@ -6,10 +6,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::json;
-use swarm_stack::{Loaded, NamedPath, PathUse, Upload, Variable};
-
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::message;
+use swarm_stack::{Loaded, NamedPath, PathUse, Upload, Variable};
 
 /// The standard input, as JSON.
 #[derive(Deserialize, Default)]

@@ -3,7 +3,6 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-
 use swarm_ctl_container::exec::{Exec, exec};
 use swarm_ctl_container::subject::Subject;
 use swarm_ctl_container::terminal;

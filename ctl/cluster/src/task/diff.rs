@@ -2,7 +2,6 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-
 use swarm_ctl_container::diff::diff;
 use swarm_ctl_container::subject::Subject;
 

@@ -2,7 +2,6 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-
 use swarm_ctl_container::exec::exec;
 use swarm_ctl_container::exec::flags::ExecFlags;
 use swarm_ctl_container::subject::Subject;

@@ -8,6 +8,7 @@ use swarm_ctl_base::client::{Client, task_name};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::task::{LIST, TaskFilter};
 use swarm_proto::v1::ListTasksResponse;
@@ -70,7 +71,7 @@ pub(crate) async fn print_with_sources(
     tasks.retain(|task| filter.fits(task, node_name(task, &answer.node_names), &services));
     let is_table = flags.format.format.is_none() && !flags.format.quiet;
     let noted = if is_table { tasks.clone() } else { Vec::new() };
-    let listing = listing(tasks, owners, &answer.node_names, &flags, swarm_ctl_base::system::now());
+    let listing = listing(tasks, owners, &answer.node_names, &flags, system::now());
     output::text(&listing.render(&flags.format)?);
     user_namespace::print_exceptions(&noted);
     Ok(())

@@ -1,4 +1,4 @@
-//! `swarmctl task …`: shows tasks.
+//! `swarmctl task …`, which shows tasks, and the commands that act on them (`short`).
 
 pub(crate) mod attach;
 pub(crate) mod commit;
@@ -18,7 +18,6 @@ pub mod user_namespace;
 pub(crate) mod wait;
 
 use clap::Subcommand;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;

@@ -9,6 +9,7 @@ use futures::stream;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_container::task::{self, RunningTask};
 use swarm_proto::v1::open_port_request::Message as Input;
 use swarm_proto::v1::open_port_response::Message as Output;
 use swarm_proto::v1::{OpenPortRequest, OpenPortResponse, OpenPortStart};
@@ -17,8 +18,6 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Streaming;
-
-use swarm_ctl_container::task::{self, RunningTask};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -10,6 +10,8 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_ctl_docker::ps;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
 use swarm_types::id::TaskId;
@@ -58,7 +60,7 @@ pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outco
     let filters = Filters::from_flags(&args.filter, LIST)?;
     let Tasks { tasks, node_names } = client.tasks(None).await?;
     let known = Known::read(client, &tasks, node_names, &filters).await?;
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let mut listing = listing(tasks, &known, filters, &args, now)?;
     if !client.standalone_containers(globals).await.is_empty() {
         let all = args.all || args.last.is_some();
@@ -78,7 +80,7 @@ const CREATED: usize = 3;
 
 /// Returns the row of a container that a user started on the called node.
 fn container_row(container: &Value, node: &str, is_whole: bool, now: Timestamp) -> Row {
-    let mut fields = swarm_ctl_docker::ps::fields(container, is_whole, now);
+    let mut fields = ps::fields(container, is_whole, now);
     fields.insert("Node".into(), node.into());
     let value = |column: &Column| fields.get(column.field).cloned().unwrap_or_default();
     Row { shown: None, values: COLUMNS.iter().map(value).collect() }

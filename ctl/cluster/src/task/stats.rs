@@ -12,12 +12,12 @@ use swarm_ctl_base::client::{Client, Tasks, task_name};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_ctl_flags::since;
 use swarm_proto::v1::{GetUsageRequest, GetUsageResponse, TaskUsage};
 use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-
-use swarm_ctl_flags::since;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -65,7 +65,7 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if let Some(text) = &args.since {
-        let since = since::parse(text, swarm_ctl_base::system::now()).map_err(Failure::Usage)?;
+        let since = since::parse(text, system::now()).map_err(Failure::Usage)?;
         return history::run(client, since, &args.references, &args.format).await;
     }
     let is_live = !args.no_stream && std::io::stdout().is_terminal() && args.format.format.is_none();

@@ -5,10 +5,9 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::task;
 use swarm_proto::v1::{ListProcessesRequest, Process};
 use swarm_types::time::Timestamp;
-
-use swarm_ctl_container::task;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::GetClusterRequest;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
 
 /// Returns the setting of the cluster.
 pub(crate) async fn setting(client: &Client) -> Outcome<Userns> {

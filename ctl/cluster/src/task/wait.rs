@@ -6,12 +6,11 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::retry::Retry;
+use swarm_ctl_container::task;
 use swarm_proto::v1::watch_event::Kind;
 use swarm_proto::v1::watch_message::Message;
 use swarm_proto::v1::{WatchRequest, object};
 use swarm_types::task::Task;
-
-use swarm_ctl_container::task;
 
 /// Polling interval for a task of a worker.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);

@@ -1,8 +1,7 @@
 //! Warnings about an image's `VOLUME` below a named volume. Managers may learn of it only when a task runs.
 
-use swarm_proto::v1::{GetServiceRequest, ListServicesRequest};
-
 use swarm_ctl_base::client::Client;
+use swarm_proto::v1::{GetServiceRequest, ListServicesRequest};
 
 /// Prints the warnings for a service after its rollout. Ignores errors, because that has succeeded.
 pub(crate) async fn print_for(client: &Client, service: &str) {

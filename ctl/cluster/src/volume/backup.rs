@@ -1,14 +1,13 @@
 //! `swarmctl volume backup`: saves volumes now. Also prints the progress of `volume restore`.
 
 use serde_json::json;
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::{self, human};
 use swarm_proto::v1::volume_backup_progress::Step;
 use swarm_proto::v1::{SaveVolumesNowRequest, VolumeBackup, VolumeBackupProgress};
 use swarm_types::time::Timestamp;
 use tonic::Streaming;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::{self, human};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\

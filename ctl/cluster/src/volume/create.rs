@@ -2,14 +2,13 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{level, output, system};
+use swarm_ctl_flags::label;
+use swarm_ctl_flags::volume_backup::BackupFlags;
 use swarm_gateway_model::name;
 use swarm_proto::v1::CreateVolumeRequest;
 use swarm_types::meta::Annotations;
 use swarm_types::volume::VolumeSpec;
-
-use swarm_ctl_flags::label;
-use swarm_ctl_flags::volume_backup::BackupFlags;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: a directory on a file server, shared by all nodes\n\
@@ -39,9 +38,7 @@ pub struct Args {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let name = match args.name {
         Some(name) => name,
-        None => {
-            name::name(swarm_ctl_base::system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?)
-        }
+        None => name::name(system::random().map_err(|e| Failure::io("read /dev/urandom", &e))?),
     };
     let spec = VolumeSpec {
         annotations: Annotations { name: name.clone(), labels: args.label.into_iter().collect() },
@@ -62,11 +59,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             )));
         }
     }
-    swarm_ctl_base::level::check(
-        client,
-        swarm_ctl_base::level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec)),
-    )
-    .await?;
+    level::check(client, level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec))).await?;
     if spec.standby > 0 {
         output::warnings(&[swarm_stack::plan::standby_note(&name)]);
     }

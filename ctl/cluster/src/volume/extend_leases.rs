@@ -5,10 +5,9 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_flags::duration;
 use swarm_proto::v1::ExtendLeasesRequest;
 use swarm_types::volume::standby::{FAILOVER_MAX, MANAGER_EXTENSION};
-
-use swarm_ctl_flags::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: swarmctl volume extend-leases --for 10m\n\

@@ -7,6 +7,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_proto::v1::{
     GetBackupTargetRequest, GetVolumeRequest, KeptVolume, ListVolumeBackupsRequest,
     ListVolumeBackupsResponse, ListVolumeSnapshotsRequest, VolumeBackup, VolumeSnapshotEntry,
@@ -63,7 +64,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
         ..ListVolumeBackupsResponse::default()
     });
     // The list names the zone, so UTC misleads no reader.
-    let zone = swarm_ctl_base::system::time_zone().unwrap_or_default();
+    let zone = system::time_zone().unwrap_or_default();
     output::text(
         &listing(&name, &snapshots.entries, &snapshots.kept, &backups.backups, &zone).render(&args.format)?,
     );

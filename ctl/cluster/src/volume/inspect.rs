@@ -3,7 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output;
+use swarm_ctl_base::{output, system};
 use swarm_proto::v1::GetVolumeRequest;
 
 use super::Known;
@@ -43,12 +43,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                         && other.services.iter().any(|one| known.services.contains(one))
                 };
                 let related: Vec<_> = all.iter().filter(is_related).map(|other| &other.volume).collect();
-                let states = output::pretty::volume_states(
-                    &known.volume,
-                    &related,
-                    &nodes,
-                    swarm_ctl_base::system::now(),
-                );
+                let states = output::pretty::volume_states(&known.volume, &related, &nodes, system::now());
                 found.sheet(format!("{sheet}{states}"));
             }
             false => found.object(swarm_gateway_model::volume(&known.volume, &nodes)),

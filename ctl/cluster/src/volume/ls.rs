@@ -5,6 +5,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{LIST, Listed, VolumeFilter};
 use swarm_types::id::NodeId;
@@ -52,17 +53,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let volumes = super::list(client).await?;
     let mut warnings = Vec::new();
     let listing = match args.size {
-        true => on_nodes(
-            &node::ask(client).await?,
-            &volumes,
-            &filter,
-            swarm_ctl_base::system::now(),
-            &mut warnings,
-        ),
+        true => on_nodes(&node::ask(client).await?, &volumes, &filter, system::now(), &mut warnings),
         false => {
             let has_standby = volumes.iter().any(|known| known.volume.standby.is_some());
             let nodes = if has_standby { Box::pin(super::nodes(client)).await? } else { Vec::new() };
-            listing(&volumes, &filter, &nodes, swarm_ctl_base::system::now())
+            listing(&volumes, &filter, &nodes, system::now())
         }
     };
     output::text(&listing.render(&args.format)?);

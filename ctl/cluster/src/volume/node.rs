@@ -1,11 +1,10 @@
 //! Lists the volumes on all nodes that are ready, with parallel requests.
 
 use futures::future::join_all;
-use swarm_proto::v1::{ListNodesRequest, ListOwnVolumesRequest, OwnVolume};
-use swarm_types::node::{Node, NodeState};
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_proto::v1::{ListNodesRequest, ListOwnVolumesRequest, OwnVolume};
+use swarm_types::node::{Node, NodeState};
 
 /// The volumes of one node, or the error of its request.
 pub(super) struct NodeVolumes {

@@ -4,6 +4,7 @@ use clap::builder::NonEmptyStringValueParser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::{level, system};
 use swarm_ctl_flags::{since, time_of_day};
 use swarm_proto::v1::{
     GetVolumeRequest, ListVolumeBackupsRequest, RestoreSource, RestoreVolumeRequest, VolumeBackup,
@@ -82,7 +83,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
     let (volume, count) = (args.volumes.join(", "), volumes.len());
     if count > 1 {
-        Box::pin(swarm_ctl_base::level::check_leader(client, "restoring several volumes")).await?;
+        Box::pin(level::check_leader(client, "restoring several volumes")).await?;
     }
     if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
         let others = if args.together { " and of the volumes that were saved with it" } else { "" };
@@ -122,12 +123,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 
 /// Parses the value of `--at`.
 fn time(text: &str) -> Result<Timestamp, String> {
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     if let Some(second) = time_of_day::parse(text) {
-        return time_of_day::last(second, &swarm_ctl_base::system::time_zone()?, now);
+        return time_of_day::last(second, &system::time_zone()?, now);
     }
     // As in `volume history`, which names the zone.
-    if let Some(local) = time_of_day::dated(text, &swarm_ctl_base::system::time_zone().unwrap_or_default()) {
+    if let Some(local) = time_of_day::dated(text, &system::time_zone().unwrap_or_default()) {
         return local;
     }
     let at = since::parse(text, now)?;

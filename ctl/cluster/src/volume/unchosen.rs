@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarm_ctl_base::client::Client;
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{ListServicesRequest, PreviewNodeLeaveRequest};
 use swarm_types::container::{Mount, VolumeMount};
 use swarm_types::service::ServiceSpec;
 use tonic::Code;
-
-use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
 
 /// Prints a note for each service that older managers start without the newest data of its volumes, though no user has
 /// chosen that. Managers of this version let them wait.

@@ -5,10 +5,9 @@ use std::io::IsTerminal;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output;
-use swarm_proto::v1::{SetVolumeBackupRequest, UpdateVolumeRequest, UpdateVolumeResponse};
-
+use swarm_ctl_base::{level, output};
 use swarm_ctl_flags::volume_backup::BackupFlags;
+use swarm_proto::v1::{SetVolumeBackupRequest, UpdateVolumeRequest, UpdateVolumeResponse};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -67,7 +66,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     }
     let (snapshots, standby) = (args.snapshots.unwrap_or_default(), args.standby.unwrap_or_default());
     let wanted = swarm_proto::v1::VolumeSpec { snapshots, standby, ..Default::default() };
-    swarm_ctl_base::level::check(client, swarm_ctl_base::level::added(None, &wanted)).await?;
+    level::check(client, level::added(None, &wanted)).await?;
     let mut several = Several::new();
     for reference in &args.volumes {
         if several.note(Box::pin(update(args, reference, client)).await).is_some() {

@@ -1,10 +1,9 @@
 //! `swarmctl volume use`: selects the copy of a volume with which tasks continue.
 
-use swarm_proto::v1::UseVolumeRequest;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_proto::v1::UseVolumeRequest;
 
 #[derive(Debug, clap::Args)]
 #[command(

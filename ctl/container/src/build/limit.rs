@@ -1,11 +1,10 @@
 //! Limits of the build steps.
 
+use swarm_ctl_flags::standalone::limit::swap;
+use swarm_ctl_flags::{size, ulimit};
 use swarm_gateway_model::request::standalone::cpu_limit;
 use swarm_proto::v1::{BuildHeader, Isolation, StandaloneSettings, Ulimit as WireUlimit};
 use swarm_types::container::Ulimit;
-
-use swarm_ctl_flags::standalone::limit::swap;
-use swarm_ctl_flags::{size, ulimit};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Limits for each build step")]

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use swarm_ctl_base::output;
 use swarm_proto::v1::BuildImageResponse;
 use swarm_proto::v1::build_image_response::Message;
-
-use swarm_ctl_base::output;
 
 /// Amount of output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

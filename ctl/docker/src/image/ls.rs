@@ -5,6 +5,7 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
 use swarm_types::text::human::duration;
 use swarm_types::time::Timestamp;
 
@@ -71,7 +72,7 @@ pub(crate) async fn run(args: Args, api: &DockerApi) -> Outcome {
     if args.tree {
         return tree::print(&listed, args.no_trunc, api).await;
     }
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let columns = if args.digests { WITH_DIGESTS } else { COLUMNS };
     let images = listed.as_array().into_iter().flatten();
     let rows = images.flat_map(|image| rows(image, columns, args.no_trunc, now)).collect();

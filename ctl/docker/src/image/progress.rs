@@ -1,7 +1,6 @@
 //! Progress of a transfer: a line for each layer, redrawn on a terminal.
 
 use serde_json::Value;
-
 use swarm_ctl_base::output::{self, human};
 
 /// Characters of the bar of a layer.

@@ -10,7 +10,6 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::registry::with_login;
 use swarm_ctl_flags::trust::TrustFlag;
-
 use swarm_types::image::name::{ImageName, with_default_tag};
 
 use super::progress::{Layers, line};

@@ -11,7 +11,7 @@ use swarm_ctl_base::docker_api::{Body, DockerApi, Route, empty, request, streame
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::registry::with_login;
-use swarm_ctl_container::export;
+use swarm_ctl_container::{export, terminal};
 use swarm_ctl_flags::trust::TrustFlag;
 use swarm_gateway_model::platform::fits;
 use tokio_util::io::ReaderStream;
@@ -126,7 +126,7 @@ pub(crate) async fn load(args: LoadArgs, api: &DockerApi) -> Outcome {
             )));
         }
     }
-    if args.input.is_none() && swarm_ctl_container::terminal::is_there() {
+    if args.input.is_none() && terminal::is_there() {
         return Err(Failure::Refused("requested load from stdin, but stdin is empty".into()));
     }
     let (body, broken) = content(args.input.as_deref()).await?;

@@ -9,10 +9,9 @@ use swarm_types::container::{DnsSettings, HOST_GATEWAY, HostName};
 use swarm_types::network::endpoint::Port;
 use swarm_types::text::port;
 
-use crate::host;
 use crate::network::parse_with;
 use crate::publish::Published;
-use crate::publish_source;
+use crate::{host, publish_source};
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct NetworkFlags {

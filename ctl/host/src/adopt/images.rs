@@ -8,9 +8,8 @@ use futures::future::join_all;
 use http::Method;
 use swarm_ctl_admin::dockerd::Docker;
 use swarm_ctl_admin::dockerd::answer::Image;
-use swarm_ctl_base::docker_api;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{output, registry};
+use swarm_ctl_base::{docker_api, output, registry};
 use swarm_ctl_cluster::service::registry_login;
 use swarm_proto::v1::load_image_request::Message;
 use swarm_proto::v1::{

@@ -31,13 +31,13 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_flags::duration;
 use swarm_types::defaults::DOCKER_SOCKETS;
 
 use dockerd::Docker;
 use old::Swarm;
 use plan::{Choices, Plan};
 use site::{Direction, Facts, Site};
-use swarm_ctl_flags::duration;
 use switch::Signals;
 
 #[derive(Debug, clap::Args)]

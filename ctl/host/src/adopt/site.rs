@@ -7,8 +7,7 @@ use swarm_ctl_admin::dockerd::{AT_ONCE, Docker, HostAnswers, MEASURE_LIMIT};
 use swarm_ctl_admin::node;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_cluster::settings;
-use swarm_ctl_cluster::stack;
+use swarm_ctl_cluster::{settings, stack};
 use swarm_proto::v1::{
     ListNodesRequest, ListOwnImagesRequest, ListOwnVolumesRequest, MeasureDirectoriesRequest,
 };

@@ -8,14 +8,13 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use swarm_ctl_base::endpoint::Contexts;
+use swarm_ctl_base::error::Failure;
+use swarm_ctl_base::output;
 use swarm_deploy_dev::{
     Cluster, DownError, HostError, ImageError, OpenError, Places, Step, UpError, demo_image, mark,
 };
-
 use swarm_types::domain::HTTPS;
-
-use swarm_ctl_base::endpoint::Contexts;
-use swarm_ctl_base::error::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum DevCommand {
@@ -203,7 +202,7 @@ impl DevCommand {
             DevCommand::Forward(args) => {
                 let (host, port) = (&args.host, args.port);
                 let ready = || {
-                    swarm_ctl_base::output::note(&format!(
+                    output::note(&format!(
                         "https://NAME.localhost:{port} forwards to {host} until Ctrl-C, for services with `--domain \
                          NAME.localhost`. The browser warns about the certificate unless it trusts `swarmctl domain ca`"
                     ));

@@ -10,6 +10,7 @@ use swarm_ctl_base::client::{Client, RELAY};
 use swarm_ctl_base::endpoint::{Context, Contexts, Target};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::own_certificate;
+use swarm_ctl_cluster::service::history;
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::web_login_client::WebLoginClient;
 use swarm_proto::v1::{self, AuthenticateRequest};
@@ -19,8 +20,6 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-
-use swarm_ctl_cluster::service::history;
 
 /// Age at which a tab gets another certificate for new calls, so that each shell or command has most of a lifetime.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);

@@ -4,6 +4,7 @@ use futures::StreamExt;
 use futures::stream::{self, select_all};
 use swarm_ctl_base::client::{Client, Tasks};
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::system;
 use swarm_ctl_flags::since;
 use swarm_proto::v1::{LogOptions, ReadLogRequest};
 use swarm_types::id::is_prefix;
@@ -23,7 +24,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, own: Tasks, client: &
             "no task of {reference} is on this node, and workers only know their own tasks: use a manager"
         )));
     }
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let time = |text: &Option<String>| {
         text.as_deref().map(|text| since::parse(text, now)).transpose().map_err(Failure::Usage)
     };

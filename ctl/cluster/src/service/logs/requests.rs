@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output;
 use swarm_ctl_base::retry::{Follower, Next};
+use swarm_ctl_base::{output, system};
 use swarm_ctl_flags::since;
 use swarm_proto::v1::{ListNodesRequest, LogLine, LogOptions, ReadRequestsRequest};
 use swarm_types::node::{Node, NodeState};
@@ -25,7 +25,7 @@ pub(super) async fn show(args: &LogFlags, reference: &str, client: &Client) -> O
             "service {name} has no domain: add one with `swarmctl service update --domain-add NAME {name}`"
         )));
     }
-    let since = args.since.as_deref().map(|text| since::parse(text, swarm_ctl_base::system::now()));
+    let since = args.since.as_deref().map(|text| since::parse(text, system::now()));
     let since = since.transpose().map_err(Failure::Usage)?.unwrap_or_default();
     let options = LogOptions { tail: args.tail, since_ms: since.0, ..LogOptions::default() };
     let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use swarm_proto::v1::{GetUsageHistoryRequest, ListNodesRequest, UsageSeries, UsageStep};
-use swarm_types::node::{Node, NodeState};
-use swarm_types::time::Timestamp;
-use tonic::Code;
-
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::system;
+use swarm_proto::v1::{GetUsageHistoryRequest, ListNodesRequest, UsageSeries, UsageStep};
+use swarm_types::node::{Node, NodeState};
+use swarm_types::time::Timestamp;
+use tonic::Code;
 
 /// Time limit for a node's answer. Nodes that do not answer are left out.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) async fn run(
     references: &[String],
     format: &Format,
 ) -> Outcome {
-    let now = swarm_ctl_base::system::now();
+    let now = system::now();
     let most = if format.format.is_none() { CURVE } else { STEPS };
     let span = Span::new(since, now, most);
     let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;

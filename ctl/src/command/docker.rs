@@ -3,15 +3,16 @@
 use std::ffi::OsString;
 
 use clap::Subcommand;
+use swarm_ctl_admin::{context, node, swarm};
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_cluster::{data, login, service, stack};
-use swarm_ctl_docker::{ContainerCommand, ContainerLong, ContainerShort, run_container, run_long, run_short};
-use swarm_ctl_docker::{builder, buildx, image, inspect, network, plugin, ps, system, volume};
+use swarm_ctl_docker::{
+    ContainerCommand, ContainerLong, ContainerShort, builder, buildx, image, inspect, network, plugin, ps,
+    run_container, run_long, run_short, system, volume,
+};
 use swarm_types::data::DataKind;
-
-use swarm_ctl_admin::{context, node, swarm};
 
 /// All of Docker's commands.
 #[derive(Debug, Subcommand)]

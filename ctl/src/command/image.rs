@@ -5,10 +5,9 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
+use swarm_ctl_cluster::image::{history, inspect, load, ls, prune, pull, push, rm, save, tag};
 use swarm_ctl_container::build;
 use swarm_ctl_docker::image::{ImportArgs, import};
-
-use swarm_ctl_cluster::image::{history, inspect, load, ls, prune, pull, push, rm, save, tag};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {

@@ -1,7 +1,6 @@
 //! Checks that each command and flag of Docker is either accepted or refused with a reason.
 
 use clap::CommandFactory;
-
 use swarm_ctl_docker::missing::{self, COMMANDS};
 
 /// Flags in `docker service create --help` and `update --help` of Docker 29.5.
