@@ -1,4 +1,4 @@
-//! The only code that deletes or replaces the data of volumes; `tests/tests/tidy.rs` checks that. All functions block.
+//! The only code that deletes or replaces the data of volumes; `tests/tests/tidy/code.rs` checks that. All functions block.
 //!
 //! A node cannot know whether an order is stale or wrong. So a deletion needs a [`Reason`], and all other data that is in the way
 //! is kept as the volume `NAME.before-TIME` (`replace.rs`).
