@@ -9,6 +9,7 @@ use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
 use hyper::body::Frame;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::problem::Problem;
@@ -29,12 +30,13 @@ pub(crate) fn with(status: StatusCode, content_type: &'static str, body: impl In
 }
 
 pub(crate) fn json(value: &Value) -> Reply {
+    typed(value)
+}
+
+/// Does the same as [`json`] for a typed response.
+pub(crate) fn typed(response: &impl Serialize) -> Reply {
     // `to_string` would pass each token through a formatter.
-    with(
-        StatusCode::OK,
-        "application/json",
-        serde_json::to_vec(value).expect("all keys of a value are strings"),
-    )
+    with(StatusCode::OK, "application/json", serde_json::to_vec(response).expect("all keys are strings"))
 }
 
 pub(crate) fn created(value: &Value) -> Reply {

@@ -1,6 +1,6 @@
 //! `swarmctl inspect`: shows objects of any kind by name or id.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
@@ -98,14 +98,14 @@ async fn get(client: &Client, kind: Kind, reference: &str) -> Outcome<Value> {
             let answer = control.get_network(GetNetworkRequest { reference }).await?.into_inner();
             let network = Network::try_from(there("network", answer.network)?)?;
             let scope = if network.spec.driver == NetworkDriver::Overlay { "swarm" } else { "local" };
-            Ok(output::network::network(&network, scope))
+            Ok(json!(output::network::network(&network, scope)))
         }
         Kind::Volume => {
             let entry = control.get_volume(GetVolumeRequest { reference }).await?.into_inner().entry;
             let volume = Volume::try_from(there("volume", entry.and_then(|entry| entry.volume))?)?;
             let nodes = control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
             let nodes = nodes.into_iter().filter_map(|entry| entry.node).map(Node::try_from);
-            Ok(swarm_gateway_model::volume(&volume, &nodes.collect::<Result<Vec<_>, _>>()?))
+            Ok(json!(swarm_gateway_model::volume(&volume, &nodes.collect::<Result<Vec<_>, _>>()?)))
         }
         Kind::Secret => data(client, DataKind::Secret, reference).await,
         Kind::Config => data(client, DataKind::Config, reference).await,

@@ -8,6 +8,7 @@ use swarm_types::node::Node;
 use swarm_types::volume::{LOCAL, Volume};
 
 use crate::inspect::{head, labels};
+use crate::summary::VolumeSummary;
 
 /// Returns a secret or config. The content of a secret is left out, as in Docker.
 pub fn data(object: &DataObject) -> Value {
@@ -28,53 +29,56 @@ pub fn data(object: &DataObject) -> Value {
 }
 
 /// Returns a volume. `nodes`: all nodes of the cluster.
-pub fn volume(volume: &Volume, nodes: &[Node]) -> Value {
+pub fn volume(volume: &Volume, nodes: &[Node]) -> VolumeSummary {
     let spec = &volume.spec;
     let driver = if spec.driver.is_empty() { LOCAL } else { &spec.driver };
     let here = nodes.iter().filter(|node| volume.nodes.contains(&node.id));
-    let mut out = json!({
-        "CreatedAt": volume.meta.created_at.to_string(),
-        "Driver": driver,
-        "Labels": labels(&spec.annotations.labels),
-        "Mountpoint": "",
-        "Name": spec.annotations.name,
-        "Options": labels(&spec.options),
-        "Scope": "local",
-        "Nodes": here.map(Node::display_name).collect::<Vec<_>>(),
-    });
-    add_snapshots(&mut out, volume, nodes);
-    out
+    let mut extensions = Map::new();
+    extensions.insert("Nodes".into(), here.map(Node::display_name).collect());
+    add_snapshots(&mut extensions, volume, nodes);
+    VolumeSummary {
+        created_at: volume.meta.created_at.to_string(),
+        driver: driver.to_owned(),
+        labels: Some(spec.annotations.labels.clone()),
+        name: spec.annotations.name.clone(),
+        options: Some(spec.options.clone()),
+        scope: "local".into(),
+        extensions,
+        ..VolumeSummary::default()
+    }
 }
 
 /// Adds the settings and states of snapshots and the standby copy, as far as the volume has them.
-fn add_snapshots(out: &mut Value, volume: &Volume, nodes: &[Node]) {
+fn add_snapshots(out: &mut Map<String, Value>, volume: &Volume, nodes: &[Node]) {
     let name = |id: NodeId| {
         let node = nodes.iter().find(|node| node.id == id);
         node.map_or_else(|| id.to_string(), |node| node.display_name().to_owned())
     };
     if volume.spec.snapshots {
-        out["Snapshots"] = json!(true);
+        out.insert("Snapshots".into(), json!(true));
     }
     if volume.spec.standby > 0 {
         let state = volume.standby.as_deref();
-        out["Standby"] = json!({
+        let standby = json!({
             "Copies": volume.spec.standby,
             "Node": state.map(|state| name(state.node)).unwrap_or_default(),
             "TakenAt": state.and_then(|state| state.copy).map(|copy| copy.taken_at.to_string()),
             "Error": state.map_or("", |state| state.error.as_str()),
         });
+        out.insert("Standby".into(), standby);
     }
     let is_requested = volume.spec.needs_reflinks(false);
     if let Some(one) = &volume.deploy_snapshot
         && (is_requested || one.error.is_empty() || one.restoring.is_some())
     {
-        out["DeploySnapshot"] = json!({
+        let snapshot = json!({
             "ID": one.id.to_string(),
             "Stack": one.stack,
             "Node": name(one.node),
             "TakenAt": one.taken_at.to_string(),
             "Error": one.error,
         });
+        out.insert("DeploySnapshot".into(), snapshot);
     }
     let failovers = volume.failovers.iter().map(|(from, one)| {
         json!({
@@ -86,7 +90,7 @@ fn add_snapshots(out: &mut Value, volume: &Volume, nodes: &[Node]) {
         })
     });
     if !volume.failovers.is_empty() {
-        out["Failovers"] = failovers.collect();
+        out.insert("Failovers".into(), failovers.collect());
     }
 }
 
@@ -99,12 +103,12 @@ mod tests {
     #[test]
     fn only_a_volume_with_the_settings_has_their_keys() {
         let mut one = Volume::default();
-        let plain = volume(&one, &[]);
+        let plain = json!(volume(&one, &[]));
         let refused = DeploySnapshot { error: "no reflinks".into(), ..DeploySnapshot::default() };
         one.deploy_snapshot = Some(Box::new(refused));
-        assert_eq!(volume(&one, &[]), plain);
+        assert_eq!(json!(volume(&one, &[])), plain);
         (one.spec.snapshots, one.spec.standby) = (true, 1);
-        let out = volume(&one, &[]);
+        let out = json!(volume(&one, &[]));
         assert_eq!(out["Snapshots"], true);
         assert_eq!(out["Standby"], json!({"Copies": 1, "Node": "", "TakenAt": null, "Error": ""}));
         assert_eq!(out["DeploySnapshot"]["Error"], "no reflinks");

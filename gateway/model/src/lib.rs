@@ -27,6 +27,7 @@ mod security_label;
 mod sent;
 pub mod settings;
 pub mod standalone;
+pub mod summary;
 pub mod task_container;
 
 pub use container::{health, mount};

@@ -1,43 +1,45 @@
 //! Mounts of a container in `docker ps` and `docker inspect`.
 
-use serde_json::Value;
 use swarm_types::container::volume::{DATA_DIR, VOLUMES_DIR, named};
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::task::Task;
 
 use crate::container;
+use crate::summary::MountPoint;
 
 /// Returns the mounts of a container. `of_image`: mount points of the image's volumes. Clients that recreate a
 /// container reuse the volumes of the old one by name.
-pub fn mounts(task: &Task, of_image: &[String]) -> Value {
+pub fn mounts(task: &Task, of_image: &[String]) -> Vec<MountPoint> {
     named(task.id, &task.spec.container.mounts, of_image).iter().map(mount_point).collect()
 }
 
-fn mount_point(mount: &Mount) -> Value {
-    let mut out = container::mount(mount);
-    out["Destination"] = mount.target.clone().into();
-    out["RW"] = (!mount.read_only).into();
-    let mode = if mount.read_only { "ro" } else { "" };
-    out["Mode"] = mode.into();
-    out["Propagation"] = "".into();
+fn mount_point(mount: &Mount) -> MountPoint {
+    let mut spec = container::mount(mount).as_object().cloned().unwrap_or_default();
+    spec.retain(|field, _| field != "Type" && field != "Source");
+    let common = MountPoint {
+        source: mount.source.clone(),
+        spec,
+        destination: mount.target.clone(),
+        is_writable: !mount.read_only,
+        mode: if mount.read_only { "ro" } else { "" }.into(),
+        ..MountPoint::default()
+    };
     match &mount.kind {
-        MountKind::Bind { propagation, .. } => out["Propagation"] = propagation.as_str().into(),
-        MountKind::Tmpfs { .. } => out["Source"] = "".into(),
+        MountKind::Bind { propagation, .. } => {
+            MountPoint { kind: "bind".into(), propagation: propagation.as_str().into(), ..common }
+        }
+        MountKind::Tmpfs { .. } => MountPoint { kind: "tmpfs".into(), source: String::new(), ..common },
         MountKind::Volume(_) => {
-            out["Name"] = mount.source.clone().into();
-            out["Driver"] = "local".into();
+            MountPoint { kind: "volume".into(), name: mount.source.clone(), driver: "local".into(), ..common }
         }
     }
-    out
 }
 
 /// Replaces the names of volumes in `Source` by the directories with their data, where scripts for backups look for them.
 /// `state_dir`: that of the daemon on the container's node.
-pub fn locate_volumes(mounts: &mut Value, state_dir: &str) {
-    for mount in mounts.as_array_mut().into_iter().flatten() {
-        if let Some(name) = mount["Name"].as_str() {
-            mount["Source"] = format!("{state_dir}/{VOLUMES_DIR}/{name}/{DATA_DIR}").into();
-        }
+pub fn locate_volumes(mounts: &mut [MountPoint], state_dir: &str) {
+    for mount in mounts.iter_mut().filter(|mount| !mount.name.is_empty()) {
+        mount.source = format!("{state_dir}/{VOLUMES_DIR}/{}/{DATA_DIR}", mount.name);
     }
 }
 
@@ -45,7 +47,7 @@ pub fn locate_volumes(mounts: &mut Value, state_dir: &str) {
 mod tests {
     use std::sync::Arc;
 
-    use serde_json::json;
+    use serde_json::{Value, json};
     use swarm_types::container::VolumeMount;
 
     use super::*;
@@ -66,6 +68,7 @@ mod tests {
         ];
         let mut shown = mounts(&task, &["/i".into()]);
         locate_volumes(&mut shown, "/var/lib/swarmd");
+        let shown = json!(shown);
         let fields = |mount: &Value| {
             let names = ["Type", "Source", "Destination", "Mode", "RW", "Propagation"];
             names.iter().map(|name| mount[*name].clone()).collect::<Value>()

@@ -11,15 +11,17 @@ use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 
-use super::inspect::labels;
-use super::node_network::shown_id;
+use crate::node_network::shown_id;
+use crate::summary::{ConfigFrom, Ipam, IpamConfig, NetworkSummary};
+
+const IPAM_DRIVER: &str = "default";
 
 /// Returns a network.
-pub fn network(network: &Network, scope: &str) -> Value {
+pub fn network(network: &Network, scope: &str) -> NetworkSummary {
     let spec = &network.spec;
     // Before the managers have assigned subnets, only the requested ones are known.
     let wanted = |family: bool| spec.subnets.iter().find(|s| s.subnet.addr().is_ipv6() == family);
-    let ipam: Vec<Value> = match network.subnets.is_empty() {
+    let subnets: Vec<IpamConfig> = match network.subnets.is_empty() {
         true => spec.subnets.iter().map(wish).collect(),
         false => network
             .subnets
@@ -34,36 +36,38 @@ pub fn network(network: &Network, scope: &str) -> Value {
     let nets = network.subnets.iter().map(|s| s.net).chain(spec.subnets.iter().map(|s| s.subnet));
     let (v4, v6) = nets
         .fold((false, spec.ipv6), |(v4, v6), net| (v4 || net.addr().is_ipv4(), v6 || net.addr().is_ipv6()));
-    json!({
-        "Name": spec.annotations.name,
-        "Id": shown_id(network.id),
-        "Created": network.meta.created_at.to_string(),
-        "Scope": scope,
-        "Driver": spec.driver.as_str(),
-        "EnableIPv4": v4 || !v6,
-        "EnableIPv6": v6,
-        "IPAM": {"Driver": "default", "Options": (!spec.ipam_options.is_empty()).then(|| labels(&spec.ipam_options)), "Config": ipam},
-        "Internal": spec.internal,
-        "Attachable": spec.attachable,
-        "Ingress": spec.ingress,
-        "ConfigFrom": {"Network": spec.config_from},
-        "ConfigOnly": false,
-        "Containers": {},
-        "Options": options(network),
-        "Labels": labels(&spec.annotations.labels),
-    })
+    let options = Some(spec.ipam_options.clone()).filter(|options| !options.is_empty());
+    NetworkSummary {
+        name: spec.annotations.name.clone(),
+        id: shown_id(network.id),
+        created: network.meta.created_at.to_string(),
+        scope: scope.to_owned(),
+        driver: spec.driver.as_str().to_owned(),
+        has_ipv4: v4 || !v6,
+        has_ipv6: v6,
+        ipam: Ipam { driver: IPAM_DRIVER.into(), options, config: subnets },
+        internal: spec.internal,
+        attachable: spec.attachable,
+        ingress: spec.ingress,
+        config_from: ConfigFrom { network: spec.config_from.clone() },
+        config_only: false,
+        containers: Map::new(),
+        options: driver_options(network),
+        labels: spec.annotations.labels.clone(),
+    }
 }
 
 /// Returns a predefined network, which every node has.
-pub fn predefined(name: &str, own: ContainerNetwork) -> Value {
-    json!({
-        "Name": name, "Id": name, "Scope": "local", "Driver": local_driver(own),
-        "EnableIPv4": true, "EnableIPv6": false,
-        "IPAM": {"Driver": "default", "Options": null, "Config": []},
-        "Internal": false, "Attachable": false, "Ingress": false,
-        "ConfigFrom": {"Network": ""}, "ConfigOnly": false,
-        "Containers": {}, "Options": {}, "Labels": {},
-    })
+pub fn predefined(name: &str, own: ContainerNetwork) -> NetworkSummary {
+    NetworkSummary {
+        name: name.to_owned(),
+        id: name.to_owned(),
+        scope: "local".into(),
+        driver: local_driver(own).into(),
+        has_ipv4: true,
+        ipam: Ipam { driver: IPAM_DRIVER.into(), ..Ipam::default() },
+        ..NetworkSummary::default()
+    }
 }
 
 /// Returns Docker's name of the driver.
@@ -75,7 +79,7 @@ pub fn local_driver(network: ContainerNetwork) -> &'static str {
     }
 }
 
-fn wish(subnet: &swarm_types::network::SubnetSpec) -> Value {
+fn wish(subnet: &swarm_types::network::SubnetSpec) -> IpamConfig {
     let range = subnet.range.map(|r| r.to_string());
     let gateway = subnet.gateway.map(|g| g.to_string());
     config(&subnet.subnet.to_string(), range, gateway, Some(&subnet.reserved))
@@ -86,19 +90,12 @@ fn config(
     range: Option<String>,
     gateway: Option<String>,
     aux: Option<&BTreeMap<String, IpAddr>>,
-) -> Value {
-    let mut out = Map::new();
-    out.insert("Subnet".into(), subnet.into());
-    out.extend(range.map(|range| ("IPRange".to_owned(), range.into())));
-    out.extend(gateway.map(|gateway| ("Gateway".to_owned(), gateway.into())));
-    if let Some(aux) = aux.filter(|aux| !aux.is_empty()) {
-        let aux: Map<_, Value> = aux.iter().map(|(n, a)| (n.clone(), a.to_string().into())).collect();
-        out.insert("AuxiliaryAddresses".into(), aux.into());
-    }
-    Value::Object(out)
+) -> IpamConfig {
+    let reserved = aux.into_iter().flatten().map(|(name, addr)| (name.clone(), addr.to_string()));
+    IpamConfig { subnet: subnet.to_owned(), range, gateway, auxiliary_addresses: reserved.collect() }
 }
 
-fn options(network: &Network) -> Value {
+fn driver_options(network: &Network) -> BTreeMap<String, String> {
     let spec = &network.spec;
     let mut out: BTreeMap<String, String> = spec.options.clone();
     if network.vni > 0 {
@@ -115,7 +112,7 @@ fn options(network: &Network) -> Value {
     if spec.mtu > 0 {
         out.insert("com.docker.network.driver.mtu".into(), spec.mtu.to_string());
     }
-    labels(&out)
+    out
 }
 
 /// Returns the IPv4 or IPv6 address with the prefix length of its subnet, or an empty text.

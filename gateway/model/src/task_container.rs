@@ -17,9 +17,9 @@ use swarm_types::text::human;
 use swarm_types::time::Timestamp;
 
 use crate::image::{command, volumes};
-use crate::inspect::object;
 use crate::mount_point::mounts;
 use crate::standalone::Standalone;
+use crate::summary::{ContainerSummary, HostConfig, NetworkSettings, PortSummary};
 
 /// A container of a task or user, with the objects that its JSON refers to.
 #[derive(Debug, Clone, Copy)]
@@ -59,25 +59,27 @@ impl TaskContainer<'_> {
 
     /// Returns the container's entry in `docker ps`. `image_id` and `config` are those of its image; empty and null if the
     /// node does not have it.
-    pub fn summary(&self, now: Timestamp, image_id: &str, config: &Value) -> Value {
+    pub fn summary(&self, now: Timestamp, image_id: &str, config: &Value) -> ContainerSummary {
         let task = self.task;
         let spec = &task.spec.container;
-        object([
-            ("Id", self.container.container_id.as_str().into()),
-            ("Names", Value::Array(vec![format!("/{}", task.full_name()).into()])),
-            ("Image", spec.image.as_str().into()),
-            ("ImageID", image_id.into()),
-            ("Command", command(&spec.entrypoint, &spec.args, config).into()),
-            ("Created", (task.meta.created_at.as_millis() / 1000).into()),
-            ("Ports", self.shown_ports(config)),
-            ("Labels", self.labels().into_iter().collect()),
-            ("State", self.state().into()),
-            ("Status", self.status(now).into()),
-            ("HostConfig", object([("NetworkMode", self.network_mode().into())])),
-            ("NetworkSettings", object([("Networks", self.addresses(false))])),
+        ContainerSummary {
+            id: self.container.container_id.clone(),
+            names: vec![format!("/{}", task.full_name())],
+            image: spec.image.clone(),
+            image_id: image_id.to_owned(),
+            command: command(&spec.entrypoint, &spec.args, config),
+            created: (task.meta.created_at.as_millis() / 1000).cast_signed(),
+            ports: self.shown_ports(config),
+            labels: self.labels(),
+            state: self.state().to_owned(),
+            status: self.status(now),
+            host_config: HostConfig { network_mode: self.network_mode() },
+            network_settings: NetworkSettings { networks: self.addresses(false) },
             // Compose 2 finds the volumes of the container here that it replaces.
-            ("Mounts", mounts(task, &volumes(config))),
-        ])
+            mounts: mounts(task, &volumes(config)),
+            size_rw: None,
+            size_root_fs: None,
+        }
     }
 
     /// Returns the status in Docker's format, such as `Up 5 minutes`.
@@ -112,16 +114,16 @@ impl TaskContainer<'_> {
     }
 
     /// Returns the published ports and, while the container runs, those that it or its image only exposes.
-    fn shown_ports(&self, config: &Value) -> Value {
-        let one = |port: &Port| {
-            json!({
-                "IP": port.host_ip.map_or_else(|| "0.0.0.0".to_owned(), |ip| ip.to_string()),
-                "PrivatePort": port.target, "PublicPort": port.published, "Type": port.protocol.as_str(),
-            })
+    fn shown_ports(&self, config: &Value) -> Vec<PortSummary> {
+        let one = |port: &Port| PortSummary {
+            ip: port.host_ip.map_or_else(|| "0.0.0.0".to_owned(), |ip| ip.to_string()),
+            private_port: port.target,
+            public_port: Some(port.published),
+            protocol: port.protocol.as_str().to_owned(),
         };
-        let mut shown: Vec<Value> = self.ports().map(one).collect();
+        let mut shown: Vec<PortSummary> = self.ports().map(one).collect();
         if !matches!(self.state(), "running" | "paused") {
-            return shown.into();
+            return shown;
         }
         let of_image = config["config"]["ExposedPorts"].as_object().into_iter().flatten();
         let mut exposed = BTreeSet::new();
@@ -132,8 +134,12 @@ impl TaskContainer<'_> {
         for port in self.ports() {
             exposed.remove(&(port.target, port.protocol.as_str()));
         }
-        shown.extend(exposed.into_iter().map(|(number, kind)| json!({"PrivatePort": number, "Type": kind})));
-        shown.into()
+        shown.extend(exposed.into_iter().map(|(number, kind)| PortSummary {
+            private_port: number,
+            protocol: kind.to_owned(),
+            ..PortSummary::default()
+        }));
+        shown
     }
 
     /// Returns the output of `docker inspect`.
@@ -269,7 +275,7 @@ mod tests {
             networks: &[],
             standalone: None,
         };
-        assert_eq!(shown.summary(Timestamp(1000 + 50 * 60_000), "", &Value::Null)["Status"], "Up 50 minutes");
+        assert_eq!(shown.summary(Timestamp(1000 + 50 * 60_000), "", &Value::Null).status, "Up 50 minutes");
     }
 
     #[test]
@@ -289,7 +295,10 @@ mod tests {
             "Created": 0, "Ports": [], "Labels": labels(&shown.labels()), "State": "created", "Status": "Created",
             "HostConfig": {"NetworkMode": "none"}, "NetworkSettings": {"Networks": shown.addresses(false)}, "Mounts": [],
         });
-        assert_eq!(shown.summary(Timestamp(0), "sha256:1", &Value::Null).to_string(), expected.to_string());
+        assert_eq!(
+            json!(shown.summary(Timestamp(0), "sha256:1", &Value::Null)).to_string(),
+            expected.to_string()
+        );
     }
 
     #[test]
@@ -331,7 +340,7 @@ mod tests {
                 networks: &[],
                 standalone: None,
             };
-            assert_eq!(shown.summary(Timestamp(0), "", &config)["Ports"], expected);
+            assert_eq!(json!(shown.summary(Timestamp(0), "", &config).ports), expected);
         }
     }
 }

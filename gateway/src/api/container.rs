@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, Images, Listed};
 use swarm_gateway_model::image::{add_to_container, exposed, parsed, volumes};
@@ -15,6 +15,7 @@ use swarm_gateway_model::image_reference::is_named;
 use swarm_gateway_model::mount_point::{locate_volumes, mounts};
 use swarm_gateway_model::node_path;
 use swarm_gateway_model::standalone::{self, Standalone};
+use swarm_gateway_model::summary::ContainerSummary;
 use swarm_gateway_model::task_container::{TaskContainer, without_short_id};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
@@ -218,7 +219,7 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
         container.standalone.is_some() || container.task.node.as_str() == info.node_id
     };
     for (out, _) in out.iter_mut().zip(&shown).filter(|(_, container)| is_here(container)) {
-        locate_volumes(&mut out["Mounts"], &info.state_dir);
+        locate_volumes(&mut out.mounts, &info.state_dir);
     }
     if call.is_on("size") {
         let written = sizes(daemon).await?;
@@ -226,11 +227,15 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
             add_sizes(out, container.task, &written, &known);
         }
     }
-    Ok(reply::json(&out.into()))
+    Ok(reply::typed(&out))
 }
 
 /// Returns the entries of containers in lists, with the parts that come from their images. `known`: the images of this node.
-async fn summaries(daemon: &Daemon, shown: &[TaskContainer<'_>], known: &[v1::ImageInfo]) -> Vec<Value> {
+async fn summaries(
+    daemon: &Daemon,
+    shown: &[TaskContainer<'_>],
+    known: &[v1::ImageInfo],
+) -> Vec<ContainerSummary> {
     let names = shown.iter().map(|container| container.task.spec.container.image.as_str()).collect();
     let (of_images, now) = (configs(daemon, names, known).await, daemon.now());
     let one = |container: &TaskContainer<'_>| {
@@ -241,13 +246,30 @@ async fn summaries(daemon: &Daemon, shown: &[TaskContainer<'_>], known: &[v1::Im
     shown.iter().map(one).collect()
 }
 
-/// Adds the size of a container's writable layer, and its size with the image (`docker ps --size`). `written`: the first
-/// ones by task id.
-fn add_sizes(shown: &mut Value, task: &Task, written: &BTreeMap<String, u64>, images: &[v1::ImageInfo]) {
-    let Some(written) = written.get(task.id.as_str()) else { return };
-    let image = images.iter().find(|image| is_named(image, &task.spec.container.image));
-    shown["SizeRw"] = (*written).into();
-    shown["SizeRootFs"] = (written + image.map_or(0, |image| image.size_bytes)).into();
+/// Disk space of a container (`docker ps --size`).
+struct Sizes {
+    written: u64,
+    with_image: u64,
+}
+
+impl Sizes {
+    /// `written`: sizes of the writable layers of this node's containers by task id.
+    fn of(task: &Task, written: &BTreeMap<String, u64>, images: &[v1::ImageInfo]) -> Option<Sizes> {
+        let written = *written.get(task.id.as_str())?;
+        let image = images.iter().find(|image| is_named(image, &task.spec.container.image));
+        Some(Sizes { written, with_image: written + image.map_or(0, |image| image.size_bytes) })
+    }
+}
+
+fn add_sizes(
+    shown: &mut ContainerSummary,
+    task: &Task,
+    written: &BTreeMap<String, u64>,
+    images: &[v1::ImageInfo],
+) {
+    let Some(sizes) = Sizes::of(task, written, images) else { return };
+    shown.size_rw = Some(sizes.written.cast_signed());
+    shown.size_root_fs = Some(sizes.with_image.cast_signed());
 }
 
 /// Returns the ids and configurations of those images that this node has, by the given names.
@@ -305,7 +327,7 @@ pub(super) async fn with_sizes(
     daemon: &Daemon,
     written: &BTreeMap<String, u64>,
     images: &[v1::ImageInfo],
-) -> Outcome<Vec<Value>> {
+) -> Outcome<Vec<ContainerSummary>> {
     let (around, mut all) = (Surroundings::read(daemon, false).await?, all(daemon, false).await?);
     all.retain(|found| written.contains_key(found.task.id.as_str()));
     let all: Vec<TaskContainer<'_>> = all.iter().map(|found| around.around(found)).collect();
@@ -319,8 +341,11 @@ pub(super) async fn with_sizes(
 pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
     let found = of_task::described(daemon, find(daemon, id).await?).await?;
     let mut shown = shown(daemon, &found).await?;
-    if call.is_on("size") {
-        add_sizes(&mut shown, &found.task, &sizes(daemon).await?, &own_images(daemon).await?);
+    if call.is_on("size")
+        && let Some(sizes) = Sizes::of(&found.task, &sizes(daemon).await?, &own_images(daemon).await?)
+    {
+        shown["SizeRw"] = sizes.written.into();
+        shown["SizeRootFs"] = sizes.with_image.into();
     }
     if call.version >= (1, 45) {
         without_short_id(&mut shown);
@@ -339,15 +364,18 @@ pub(super) async fn shown(daemon: &Daemon, found: &Found) -> Outcome<Value> {
         tokio::try_join!(Surroundings::read(daemon, of_cluster), nodes(daemon, of_cluster))?;
     around.nodes = nodes;
     let mut shown = around.around(found).inspect();
+    let mut of_image = Vec::new();
     if let Some(image) = image_of(daemon, found).await {
         let id = image.image.map(|image| image.id).unwrap_or_default();
         add_to_container(&mut shown, &id, &image.config);
-        shown["Mounts"] = mounts(&found.task, &volumes(&parsed(&image.config)));
+        of_image = volumes(&parsed(&image.config));
     }
+    let mut mounts = mounts(&found.task, &of_image);
     if found.route.is_empty() || found.route.as_str() == info.node_id {
-        locate_volumes(&mut shown["Mounts"], &info.state_dir);
+        locate_volumes(&mut mounts, &info.state_dir);
         node_path::locate(&mut shown, found.task.id, found.standalone.is_some(), &info.state_dir);
     }
+    shown["Mounts"] = json!(mounts);
     Ok(shown)
 }
 

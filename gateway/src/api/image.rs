@@ -6,6 +6,7 @@ use swarm_gateway_model::filter::image::{self, ImageFilter};
 use swarm_gateway_model::image::{Known, inspect as shown, parent};
 use swarm_gateway_model::image_reference::is_named;
 use swarm_gateway_model::platform;
+use swarm_gateway_model::summary::ImageSummary;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::time::Timestamp;
@@ -16,15 +17,6 @@ use crate::call::Call;
 use crate::daemon::Daemon;
 use crate::problem::{Outcome, Problem};
 use crate::reply::{self, Reply};
-
-/// Returns an image's entry in `docker images`.
-pub(super) fn summary(image: &v1::ImageInfo) -> Value {
-    json!({
-        "Id": image.id, "ParentId": "", "RepoTags": image.tags, "RepoDigests": image.digests,
-        "Created": image.created_at_ms / 1000, "Size": image.size_bytes, "SharedSize": -1, "Containers": -1,
-        "Labels": image.labels,
-    })
-}
 
 pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let filters = call.filters()?;
@@ -40,7 +32,7 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     }
     // As in Docker, so that `docker images -q | head -1` is the newest one.
     shown.sort_by_key(|image| std::cmp::Reverse(image.created_at_ms));
-    Ok(reply::json(&shown.iter().map(summary).collect()))
+    Ok(reply::typed(&Vec::from_iter(shown.iter().map(ImageSummary::from))))
 }
 
 async fn get(daemon: &Daemon, name: &str) -> Outcome<(v1::GetImageResponse, Value)> {

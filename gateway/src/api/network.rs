@@ -10,6 +10,7 @@ use swarm_gateway_model::filter::network::{Listed, NetworkFilter, is_used, may_p
 use swarm_gateway_model::filter::prune::PruneFilter;
 use swarm_gateway_model::node_network::{beginning, shown_id};
 use swarm_gateway_model::request::network::Wanted;
+use swarm_gateway_model::summary::NetworkSummary;
 use swarm_gateway_model::{network as shown, request};
 use swarm_proto::v1;
 use swarm_types::container::ContainerNetwork;
@@ -39,7 +40,7 @@ const LOCAL: &str = "local";
 /// Predefined networks on which containers have no addresses.
 const PLAIN: [&str; 2] = ["host", "none"];
 
-fn plain(name: &str) -> Option<Value> {
+fn plain(name: &str) -> Option<NetworkSummary> {
     let name = PLAIN.into_iter().find(|plain| *plain == name)?;
     Some(shown::predefined(name, ContainerNetwork::predefined(name)?))
 }
@@ -52,7 +53,7 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let containers =
         if filter.needs_use() { super::container::all(daemon, false).await? } else { Vec::new() };
     let predefined = PLAIN.iter().filter(|name| filter.fits(&Listed::predefined(name)));
-    let mut shown: Vec<Value> = predefined.filter_map(|name| plain(name)).collect();
+    let mut shown: Vec<NetworkSummary> = predefined.filter_map(|name| plain(name)).collect();
     for network in &own {
         let mut listed = Listed::of_node(network);
         let is_used = || !on_network(&containers, network).is_empty();
@@ -74,12 +75,12 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
             shown.push(shown::network(network, SWARM));
         }
     }
-    Ok(reply::json(&shown.into()))
+    Ok(reply::typed(&shown))
 }
 
 pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<Reply> {
     if let Some(plain) = plain(id) {
-        return Ok(reply::json(&plain));
+        return Ok(reply::typed(&plain));
     }
     let scope = call.text("scope");
     let (network, answer) = match find(daemon, id, scope).await? {
@@ -87,12 +88,12 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
         Some(Known::OfNode(network)) => {
             let mut out = shown::network(&network, LOCAL);
             let containers = super::container::all(daemon, false).await?;
-            out["Containers"] = on_network(&containers, &network).into();
-            return Ok(reply::json(&out));
+            out.containers = on_network(&containers, &network);
+            return Ok(reply::typed(&out));
         }
         None => {
             if let Some(out) = inspect_joined(daemon, id, scope).await? {
-                return Ok(reply::json(&out));
+                return Ok(reply::typed(&out));
             }
             // Docker's client looks for a service's network in this scope. With status 404 it would not print the reason.
             let unfit = if scope == SWARM { unfit_for_services(daemon, id).await? } else { None };
@@ -101,7 +102,6 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
     };
     let nodes: Vec<Node> = all(answer.nodes)?;
     let tasks = all(answer.tasks)?;
-    let mut out = shown::network(&network, SWARM);
     let own = on_network(&super::container::all(daemon, false).await?, &network);
     let mut containers = shown::with_own_ids(shown::containers(&network, &nodes), &own);
     if let Value::Object(tasks) = shown::task_containers(&network, &tasks) {
@@ -111,7 +111,7 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
         containers.clear();
     }
     containers.extend(own);
-    out["Containers"] = containers.into();
+    let mut out = json!(NetworkSummary { containers, ..shown::network(&network, SWARM) });
     out["Peers"] = shown::peers(&nodes);
     if call.is_on("verbose") {
         out["Services"] = shown::services(&network, &all(answer.services)?, &tasks, &nodes);
@@ -120,7 +120,7 @@ pub(crate) async fn inspect(daemon: &Daemon, call: &Call, id: &str) -> Outcome<R
 }
 
 /// Returns a network of the cluster as a worker that is on it knows it.
-async fn inspect_joined(daemon: &Daemon, reference: &str, scope: &str) -> Outcome<Option<Value>> {
+async fn inspect_joined(daemon: &Daemon, reference: &str, scope: &str) -> Outcome<Option<NetworkSummary>> {
     if !matches!(scope, "" | SWARM) || daemon.info().await?.is_manager {
         return Ok(None);
     }
@@ -128,7 +128,7 @@ async fn inspect_joined(daemon: &Daemon, reference: &str, scope: &str) -> Outcom
     let found = all.iter().find(|one| one.id.as_str() == reference || one.spec.annotations.name == reference);
     let Some(network) = found.or(beginning(&all, reference)?) else { return Ok(None) };
     let mut out = shown::network(network, SWARM);
-    out["Containers"] = on_network(&super::container::all(daemon, false).await?, network).into();
+    out.containers = on_network(&super::container::all(daemon, false).await?, network);
     Ok(Some(out))
 }
 

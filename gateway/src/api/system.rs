@@ -5,6 +5,7 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::{Value, json};
 use swarm_gateway_model::cluster;
 use swarm_gateway_model::image_reference::is_named;
+use swarm_gateway_model::summary::{BuildCache, DiskUsage, ImageSummary};
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
 use swarm_types::image::name::HUB_LOGIN;
@@ -156,24 +157,25 @@ pub(crate) async fn disk_usage(daemon: &Daemon) -> Outcome<Reply> {
         images.iter().map(|image| image.size_bytes).sum::<u64>().saturating_sub(shared.repeated_bytes);
     let usage = daemon.own_node().get_disk_usage(v1::GetDiskUsageRequest {}).await?.into_inner();
     let containers = super::container::with_sizes(daemon, &usage.container_bytes, &images).await?;
-    let count = |image: &v1::ImageInfo| {
-        let is_it = |name: &Value| name.as_str().is_some_and(|name| is_named(image, name));
-        containers.iter().filter(|container| is_it(&container["Image"])).count()
+    let summary = |(image, shared_bytes): (&v1::ImageInfo, u64)| {
+        let users = containers.iter().filter(|container| is_named(image, &container.image)).count();
+        let containers = i64::try_from(users).unwrap_or(i64::MAX);
+        ImageSummary { shared_size: shared_bytes.cast_signed(), containers, ..image.into() }
     };
-    let images = images.iter().zip(shared.bytes).map(|(image, shared_bytes)| {
-        let mut shown = super::image::summary(image);
-        shown["SharedSize"] = shared_bytes.into();
-        shown["Containers"] = count(image).into();
-        shown
-    });
-    let images: Vec<Value> = images.collect();
     let steps = usage.build_cache.unwrap_or_default().size_bytes;
-    let cache = json!({
-        "ID": "steps", "Type": "regular", "Description": "all steps of earlier builds", "InUse": false, "Shared": false,
-        "Size": steps, "CreatedAt": null, "LastUsedAt": null, "UsageCount": 0,
-    });
-    Ok(reply::json(&json!({
-        "LayersSize": total, "Images": images, "Containers": containers, "Volumes": super::volume::with_sizes(daemon).await?,
-        "BuildCache": if steps == 0 { vec![] } else { vec![cache] }, "BuilderSize": steps,
-    })))
+    let cache = BuildCache {
+        id: "steps".into(),
+        kind: "regular".into(),
+        description: "all steps of earlier builds".into(),
+        size: steps,
+        ..BuildCache::default()
+    };
+    Ok(reply::typed(&DiskUsage {
+        layers_size: total,
+        images: images.iter().zip(shared.bytes).map(summary).collect(),
+        containers,
+        volumes: super::volume::with_sizes(daemon).await?,
+        build_cache: if steps == 0 { vec![] } else { vec![cache] },
+        builder_size: steps,
+    }))
 }

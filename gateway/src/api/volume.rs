@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarm_gateway_model::filter::volume::{Listed, VolumeFilter, VolumePrune};
+use swarm_gateway_model::summary::{UsageData, VolumeList, VolumeSummary};
 use swarm_gateway_model::{request, volume as shown};
 use swarm_proto::v1;
 use swarm_types::container::MountKind;
@@ -34,7 +35,7 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
         false => (Vec::new(), Vec::new()),
     };
     let is_own_node = |node: &Node| node.id.as_str() == info.node_id;
-    let mut out: Vec<Value> = Vec::new();
+    let mut out = Vec::new();
     let mut known = BTreeSet::new();
     for (volume, services) in defined {
         let name = &volume.spec.annotations.name;
@@ -63,7 +64,7 @@ pub(crate) async fn list(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let unreadable = own.iter().filter(|volume| !volume.error.is_empty());
     let warnings: Vec<_> =
         unreadable.map(|volume| format!("volume {} cannot be read: {}", volume.name, volume.error)).collect();
-    Ok(reply::json(&json!({"Volumes": out, "Warnings": warnings})))
+    Ok(reply::typed(&VolumeList { volumes: out, warnings }))
 }
 
 /// Returns the volumes defined in the cluster, each with the names of the services that use it.
@@ -73,12 +74,9 @@ async fn defined(daemon: &Daemon) -> Outcome<Vec<(Volume, Vec<String>)>> {
 }
 
 /// Returns a volume defined in the cluster. `here`: its copy on this node, if there is one.
-fn shown_defined(volume: &Volume, nodes: &[Node], here: Option<&v1::OwnVolume>) -> Value {
-    let mut shown = shown(volume, nodes);
-    if let Some(own) = here {
-        shown["Mountpoint"] = own.path.clone().into();
-    }
-    shown
+fn shown_defined(volume: &Volume, nodes: &[Node], here: Option<&v1::OwnVolume>) -> VolumeSummary {
+    let mountpoint = here.map(|own| own.path.clone()).unwrap_or_default();
+    VolumeSummary { mountpoint, ..shown(volume, nodes) }
 }
 
 /// Returns the volumes of this node, without their sizes.
@@ -106,26 +104,31 @@ async fn used(daemon: &Daemon, own: &[v1::OwnVolume]) -> Outcome<BTreeMap<String
 }
 
 /// Returns the volumes of this node with their sizes, for `docker system df`.
-pub(super) async fn with_sizes(daemon: &Daemon) -> Outcome<Vec<Value>> {
+pub(super) async fn with_sizes(daemon: &Daemon) -> Outcome<Vec<VolumeSummary>> {
     let shown = |volume: &v1::OwnVolume| {
-        let mut shown = shown_own(volume);
-        shown["UsageData"] = json!({"Size": volume.size_bytes, "RefCount": volume.tasks.len()});
-        shown
+        let ref_count = i64::try_from(volume.tasks.len()).unwrap_or(i64::MAX);
+        let usage = UsageData { size: volume.size_bytes.cast_signed(), ref_count };
+        VolumeSummary { usage_data: Some(usage), ..shown_own(volume) }
     };
     Ok(own_measured(daemon).await?.iter().map(shown).collect())
 }
 
-fn shown_own(volume: &v1::OwnVolume) -> Value {
+fn shown_own(volume: &v1::OwnVolume) -> VolumeSummary {
     // Docker returns null for an empty map.
-    let map = |map: &BTreeMap<String, String>| if map.is_empty() { Value::Null } else { json!(map) };
-    json!({
-        "Name": volume.name, "Driver": LOCAL, "Scope": "local", "Mountpoint": volume.path,
-        "Labels": map(&volume.labels), "Options": map(&volume.options),
-        "CreatedAt": Timestamp(volume.created_at_ms).to_string(),
-    })
+    let map = |map: &BTreeMap<String, String>| (!map.is_empty()).then(|| map.clone());
+    VolumeSummary {
+        created_at: Timestamp(volume.created_at_ms).to_string(),
+        driver: LOCAL.into(),
+        labels: map(&volume.labels),
+        mountpoint: volume.path.clone(),
+        name: volume.name.clone(),
+        options: map(&volume.options),
+        scope: "local".into(),
+        ..VolumeSummary::default()
+    }
 }
 
-async fn get(daemon: &Daemon, name: &str) -> Outcome<Value> {
+async fn get(daemon: &Daemon, name: &str) -> Outcome<VolumeSummary> {
     let here = here(daemon, name).await?;
     if daemon.info().await?.is_manager {
         let request = v1::GetVolumeRequest { reference: name.to_owned() };
@@ -153,7 +156,7 @@ async fn here(daemon: &Daemon, name: &str) -> Outcome<Option<v1::OwnVolume>> {
 }
 
 pub(crate) async fn inspect(daemon: &Daemon, name: &str) -> Outcome<Reply> {
-    Ok(reply::json(&get(daemon, name).await?))
+    Ok(reply::typed(&get(daemon, name).await?))
 }
 
 /// Creates a volume, or returns the existing one of this name, as Docker does.
@@ -174,7 +177,7 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
         Err(e) if e.code() == tonic::Code::AlreadyExists => {}
         Err(e) => return Err(e.into()),
     }
-    Ok(reply::created(&get(daemon, &spec.annotations.name).await?))
+    Ok(reply::created(&json!(get(daemon, &spec.annotations.name).await?)))
 }
 
 /// Returns a volume of this node that is not defined in the cluster.

@@ -168,7 +168,7 @@ mod tests {
              -o com.docker.network.driver.mtu=1400 --scope swarm mynet",
         );
         let network = Network { id: "n1".into(), spec: spec.unwrap(), vni: 4097, ..Network::default() };
-        let text = output::json::pretty(&output::network::network(&network, "swarm"));
+        let text = output::json::pretty(&serde_json::json!(output::network::network(&network, "swarm")));
         expect![[r#"
             {
                 "Name": "mynet",

@@ -1,6 +1,6 @@
 //! `swarmctl network inspect`: shows the details of networks.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::inspect::{Found, InspectFlags};
@@ -27,7 +27,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let mut found = Found::new("network");
     for reference in &args.networks {
         if let Some(own) = ContainerNetwork::predefined(reference) {
-            found.object(output::network::predefined(reference, own));
+            found.object(json!(output::network::predefined(reference, own)));
             continue;
         }
         let answer = found.note(reference, super::get(client, reference).await)?;
@@ -39,7 +39,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 
 fn object(network: &Network, answer: GetNetworkResponse, verbose: bool) -> Outcome<Value> {
     let nodes = answer.nodes.into_iter().map(Node::try_from).collect::<Result<Vec<_>, _>>()?;
-    let mut object = output::network::network(network, super::scope(network.spec.driver));
+    let mut object = json!(output::network::network(network, super::scope(network.spec.driver)));
     object["Containers"] = output::network::containers(network, &nodes);
     object["Peers"] = output::network::peers(&nodes);
     if verbose {

@@ -1,5 +1,6 @@
 //! `swarmctl volume inspect`: shows the details of volumes.
 
+use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
@@ -46,7 +47,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                 let states = output::pretty::volume_states(&known.volume, &related, &nodes, system::now());
                 found.sheet(format!("{sheet}{states}"));
             }
-            false => found.object(swarm_gateway_model::volume(&known.volume, &nodes)),
+            false => found.object(json!(swarm_gateway_model::volume(&known.volume, &nodes))),
         }
     }
     found.print(&args.flags, pretty)

@@ -17,15 +17,13 @@ use crate::node_network::{mac, shown_id};
 impl TaskContainer<'_> {
     /// True if the container is on the network with this name or id.
     pub fn is_on(&self, network: &str) -> bool {
-        let places = self.addresses(false);
-        let mut places = places.as_object().into_iter().flatten();
-        places.any(|(name, place)| {
+        self.addresses(false).iter().any(|(name, place)| {
             name == network || place["NetworkID"].as_str().is_some_and(|id| id.starts_with(network))
         })
     }
 
     /// Returns the container's networks by name. Docker's lists leave out the `DNSNames`.
-    pub(super) fn addresses(&self, with_names: bool) -> Value {
+    pub(super) fn addresses(&self, with_names: bool) -> Map<String, Value> {
         let mut out = Map::new();
         let is_of_cluster = self.standalone.is_none() && !self.task.attachments.is_empty();
         let own = if is_of_cluster { Vec::new() } else { self.own_places() };
@@ -62,7 +60,7 @@ impl TaskContainer<'_> {
             });
             out.insert(name.to_owned(), entry);
         }
-        Value::Object(out)
+        out
     }
 
     /// Returns the names by which other containers find this one; null on a network without names.
