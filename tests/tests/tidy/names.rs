@@ -16,7 +16,14 @@ const VAGUE_WORDS: &[&str] = &[
 /// Number of names with one of [`VAGUE_WORDS`] in the code of a crate, by folder; each use counts. A number may only
 /// fall. The cores and all other crates without a line have none.
 const VAGUE_NAMES: &[(&str, usize)] = &[
-    ("ctl", 292),
+    ("ctl", 63),
+    ("ctl/admin", 26),
+    ("ctl/base", 42),
+    ("ctl/cluster", 104),
+    ("ctl/compose", 2),
+    ("ctl/container", 8),
+    ("ctl/flags", 45),
+    ("ctl/host", 2),
     ("deploy/dev", 18),
     ("gateway", 151),
     ("gateway/model", 28),
