@@ -17,11 +17,10 @@ mod service;
 
 use std::time::Duration;
 
-use serde_json::json;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_cluster::{domain, task, volume};
 
 pub(crate) use finding::of_trouble;
@@ -44,25 +43,14 @@ pub struct Args {
     timeout: Duration,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Check", header: "CHECK" },
-    Column { field: "Result", header: "RESULT" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Found", header: "FOUND" },
-    Column { field: "Remedy", header: "REMEDY" },
-];
-/// Index of the result in [`COLUMNS`].
-const RESULT: usize = 1;
-
 pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let (client, cluster, others) = match Box::pin(gather::connect_and_gather(globals, args.timeout)).await? {
         Some((client, cluster, others)) => (Some(client), cluster, others),
         None => (None, Cluster::unanswered(), Vec::new()),
     };
     let findings = finding::all(&cluster, others);
-    let listing = Listing { columns: COLUMNS, rows: findings.iter().map(row).collect() };
     let is_default = args.format.is_none();
-    let text = listing.render(&Format { format: args.format, quiet: false })?;
+    let text = listing(&findings).render(&Format { format: args.format, quiet: false })?;
     let width = terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| usize::from(width.0));
     match width.filter(|width| is_default && text.lines().any(|line| line.chars().count() > *width)) {
         Some(width) => output::text(&screen::render(&findings, width)),
@@ -88,11 +76,16 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     }
 }
 
-fn row(finding: &Finding) -> Row {
-    // JSON and templates keep the values that scripts compare.
-    let (result, shown) = finding.result.names();
-    let values = [finding.check, result, &finding.node, &finding.found, &finding.remedy];
-    Row { shown: Some((RESULT, shown.to_owned())), values: values.map(|text| json!(text)).to_vec() }
+fn listing(findings: &[Finding]) -> Listing {
+    Listing::of(findings)
+        .column("Check", "CHECK", |finding| finding.check)
+        // JSON and templates keep the values that scripts compare.
+        .column("Result", "RESULT", |finding| finding.result.names().0)
+        .shown_as(|finding| finding.result.names().1.to_owned())
+        .column("Node", "NODE", |finding| &finding.node)
+        .column("Found", "FOUND", |finding| &finding.found)
+        .column("Remedy", "REMEDY", |finding| &finding.remedy)
+        .finish()
 }
 
 #[cfg(test)]
@@ -108,13 +101,12 @@ mod tests {
             found: String::new(),
             remedy: String::new(),
         };
-        let rows = vec![row(&finding("nodes", Verdict::Right)), row(&finding("disks", Verdict::Wrong))];
-        let listing = Listing { columns: COLUMNS, rows };
+        let listing = listing(&[finding("nodes", Verdict::Right), finding("disks", Verdict::Wrong)]);
         let print =
             |format: &str| listing.render(&Format { format: Some(format.into()), quiet: false }).unwrap();
         let table = print("table");
         assert_eq!(
-            table.split_whitespace().skip(COLUMNS.len()).collect::<Vec<_>>(),
+            table.lines().skip(1).flat_map(str::split_whitespace).collect::<Vec<_>>(),
             ["nodes", "ok", "disks", "failed"]
         );
         assert_eq!(print("{{.Check}} {{.Result}}"), "nodes right\ndisks wrong\n");

@@ -11,9 +11,10 @@ use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Dockerd, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::request::service;
+use swarm_gateway_model::summary::{ContainerSummary, VolumeList, VolumeSummary};
 use swarm_proto::client::NodeApi;
 
-use self::answer::{Container, Data, Image, Info, Network, Service, Task, Verbatim, Volume, Volumes};
+use self::answer::{Data, Image, Info, Network, Service, Task, Verbatim};
 
 /// Most hosts that are inspected at once.
 pub const AT_ONCE: usize = 16;
@@ -41,13 +42,13 @@ pub struct SwarmAnswers {
 pub struct HostAnswers {
     pub info: Info,
     /// Those that run.
-    pub containers: Vec<Container>,
-    pub volumes: Vec<Volume>,
+    pub containers: Vec<ContainerSummary>,
+    pub volumes: Vec<VolumeSummary>,
     pub images: Vec<Image>,
 }
 
 impl HostAnswers {
-    pub fn volume(&self, name: &str) -> Option<&Volume> {
+    pub fn volume(&self, name: &str) -> Option<&VolumeSummary> {
         self.volumes.iter().find(|volume| volume.name == name)
     }
 }
@@ -162,7 +163,7 @@ impl Docker {
     }
 
     async fn fetch<T: DeserializeOwned>(&self, route: Route, limit: Duration) -> Outcome<T> {
-        let json = self.within(limit, Box::pin(self.api.get(route.clone()))).await?;
+        let json = self.within(limit, Box::pin(self.api.get_raw(route.clone()))).await?;
         self.read(&route, json)
     }
 
@@ -196,7 +197,7 @@ impl Docker {
     }
 
     /// Returns the containers that run.
-    pub async fn containers(&self) -> Outcome<Vec<Container>> {
+    pub async fn containers(&self) -> Outcome<Vec<ContainerSummary>> {
         self.list(self.route(&["containers", "json"])).await
     }
 
@@ -238,7 +239,7 @@ impl Docker {
 
     /// Returns the volumes without their sizes.
     pub async fn read_host(&self) -> Outcome<HostAnswers> {
-        let (info, containers, Volumes { volumes }, images) = tokio::try_join!(
+        let (info, containers, VolumeList { volumes, .. }, images) = tokio::try_join!(
             self.get(&["info"]),
             self.containers(),
             self.get(&["volumes"]),
@@ -248,12 +249,12 @@ impl Docker {
     }
 
     /// Adds the sizes. Docker omits the volumes of plugins, and in some releases those with options.
-    pub async fn measure(&self, volumes: &mut [Volume]) -> Outcome {
-        if !volumes.iter().any(Volume::is_plain) {
+    pub async fn measure(&self, volumes: &mut [VolumeSummary]) -> Outcome {
+        if !volumes.iter().any(VolumeSummary::is_plain) {
             return Ok(());
         }
         let route = self.route(&["system", "df"]).with("type", "volume");
-        let Volumes { volumes: measured } = self.fetch(route, MEASURE_LIMIT).await?;
+        let VolumeList { volumes: measured, .. } = self.fetch(route, MEASURE_LIMIT).await?;
         for volume in volumes {
             volume.usage_data =
                 measured.iter().find(|one| one.name == volume.name).and_then(|one| one.usage_data);
@@ -278,16 +279,5 @@ mod tests {
             let [usual, of_services] = [usual, newest].map(|text| ApiVersion::parse(text).unwrap());
             assert_eq!(Versions::choose(&version), Some(Versions { usual, of_services }));
         }
-    }
-
-    #[test]
-    fn a_missing_list_is_not_an_empty_one() {
-        assert!(serde_json::from_value::<Volumes>(json!({ "Volumes": null })).unwrap().volumes.is_empty());
-        assert!(serde_json::from_value::<Volumes>(json!({ "VolumeUsage": {} })).is_err());
-        let mut container = json!({ "Names": [], "ImageID": "", "Labels": null, "NetworkSettings": null });
-        let error = serde_json::from_value::<Container>(container.clone()).unwrap_err();
-        assert_eq!(error.to_string(), "missing field `Mounts`");
-        container["Mounts"] = Value::Null;
-        assert!(serde_json::from_value::<Container>(container).is_ok());
     }
 }

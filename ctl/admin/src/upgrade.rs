@@ -8,11 +8,10 @@ mod node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{Contexts, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::ssh::Destination;
 use swarm_ctl_base::{level, output};
 use swarm_ctl_cluster::{domain, dry_run, volume};
@@ -60,14 +59,6 @@ pub struct Args {
     file: String,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Role", header: "ROLE" },
-    Column { field: "From", header: "FROM" },
-    Column { field: "To", header: "TO" },
-    Column { field: "Package", header: "PACKAGE" },
-];
-
 /// Prints what changes for services when the managers are upgraded.
 async fn print_notes(globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
@@ -105,18 +96,16 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
         since_last: None,
     };
     if args.dry_run {
-        let rows = order(&now.members, &upgrade.remaining).into_iter().filter_map(|member| {
-            let target = targets.get(member.id.as_str())?;
-            let values = [
-                member.name.as_str(),
-                member.role.as_str(),
-                &target.version,
-                &release.version,
-                &target.package.file,
-            ];
-            Some(Row { shown: None, values: values.map(|text| json!(text)).to_vec() })
-        });
-        let listing = Listing { columns: COLUMNS, rows: rows.collect() };
+        let members = order(&now.members, &upgrade.remaining).into_iter();
+        let steps: Vec<_> =
+            members.filter_map(|member| Some((member, targets.get(member.id.as_str())?))).collect();
+        let listing = Listing::of(&steps)
+            .column("Node", "NODE", |(member, _)| &member.name)
+            .column("Role", "ROLE", |(member, _)| member.role.as_str())
+            .column("From", "FROM", |(_, target)| &target.version)
+            .column("To", "TO", |_| &release.version)
+            .column("Package", "PACKAGE", |(_, target)| &target.package.file)
+            .finish();
         // The managers can simulate only the features of their own version.
         let shows_tasks = args.format.is_none() && !args.downgrade;
         output::text(&listing.render(&Format { format: args.format, quiet: false })?);

@@ -18,6 +18,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_sys::error::chain;
 
@@ -135,7 +136,28 @@ impl DockerApi {
             .map_err(|e| Failure::Refused(format!("read the daemon's response: {e}")))
     }
 
-    pub async fn get(&self, route: Route) -> Outcome<Value> {
+    /// Reads a response of a known type, such as a list of `swarm_gateway_model::summary`.
+    ///
+    /// # Errors
+    /// The request failed, or a required field is missing.
+    pub async fn get<T: DeserializeOwned>(&self, route: Route) -> Outcome<T> {
+        let path = route.uri();
+        let text = whole(self.send(request(Method::GET, route, empty())).await?).await?;
+        serde_json::from_slice(&text).map_err(|e| {
+            let (url, path) = (&self.target.url, path.split('?').next().unwrap_or_default());
+            Failure::Refused(format!(
+                "read the response of {url} to {path}: {e}. Check that it is swarmd or a supported version of Docker"
+            ))
+        })
+    }
+
+    /// Does the same as [`DockerApi::get`] for a list. Some releases of Docker return null for an empty one.
+    pub async fn list<T: DeserializeOwned>(&self, route: Route) -> Outcome<Vec<T>> {
+        Ok(self.get::<Option<Vec<T>>>(route).await?.unwrap_or_default())
+    }
+
+    /// Returns a response with all its fields, as `inspect` prints it.
+    pub async fn get_raw(&self, route: Route) -> Outcome<Value> {
         self.call(Method::GET, route, &Value::Null).await
     }
     pub async fn post(&self, route: Route, body: &Value) -> Outcome<Value> {

@@ -5,12 +5,9 @@
 
 mod change;
 
-use serde_json::json;
 use swarm_proto::v1::cluster_change::Change;
 pub use swarm_proto::v1::dry_run_command::Command;
-use swarm_proto::v1::{
-    ApplyRequest, ClusterChange, DryRunCommand, DryRunRequest, DryRunResponse, DryRunStep,
-};
+use swarm_proto::v1::{ApplyRequest, ClusterChange, DryRunCommand, DryRunRequest, DryRunResponse};
 use swarm_types::image::name::without_digest;
 use tonic::{Code, Status};
 
@@ -19,19 +16,7 @@ pub use change::{name_versions, print_fields};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Step", header: "STEP" },
-    Column { field: "Action", header: "ACTION" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Reason", header: "REASON" },
-    Column { field: "Complete", header: "" },
-];
-/// Index of the column whose digests the table leaves out.
-const IMAGE: usize = 4;
+use swarm_ctl_base::output::listing::{Format, Listing};
 
 /// Flag for the format of the steps, beside a flag `dry_run`.
 #[derive(Debug, Default, clap::Args)]
@@ -176,15 +161,16 @@ fn text(response: &DryRunResponse, format: &StepFormat) -> Outcome<String> {
             String::new()
         });
     }
-    let row = |step: &DryRunStep| {
-        let texts = [&step.action, &step.name, &step.node, &step.image, &step.reason];
-        let mut values = vec![json!(step.number)];
-        values.extend(texts.map(|text| json!(output::harmless(text))));
-        values.push(json!(response.is_complete));
-        let image = output::harmless(without_digest(&step.image));
-        Row { values, shown: Some((IMAGE, image)) }
-    };
-    let listing = Listing { columns: COLUMNS, rows: response.steps.iter().map(row).collect() };
+    let listing = Listing::of(&response.steps)
+        .column("Step", "STEP", |step| step.number)
+        .column("Action", "ACTION", |step| output::harmless(&step.action))
+        .column("Name", "NAME", |step| output::harmless(&step.name))
+        .column("Node", "NODE", |step| output::harmless(&step.node))
+        .column("Image", "IMAGE", |step| output::harmless(&step.image))
+        .shown_as(|step| output::harmless(without_digest(&step.image)))
+        .column("Reason", "REASON", |step| output::harmless(&step.reason))
+        .field("Complete", |_| response.is_complete)
+        .finish();
     Ok(listing.render(&Format { format: format.format.clone(), quiet: false })?)
 }
 

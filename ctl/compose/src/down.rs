@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::Format;
 use swarm_ctl_docker::volume;
+use swarm_gateway_model::summary::{NetworkSummary, VolumeList, VolumeSummary};
 
 use super::node::{self, Node};
 use super::plan::Found;
@@ -74,11 +74,14 @@ pub(crate) async fn run(args: Args, project: Option<&Project>, node: &Node<'_>) 
         is_done |= images(node, project, &found, kind == "all").await?;
     }
     let external = project.map(external_networks).unwrap_or_default();
-    is_done |= objects(node, "networks", "Network", &|name| !external.contains(name)).await?;
+    let networks: Vec<NetworkSummary> = node.api.list(of_project(node, "networks")?).await?;
+    let names = networks.into_iter().map(|network| network.name).filter(|name| !external.contains(name));
+    is_done |= objects(node, "networks", "Network", names.collect()).await?;
     if args.volumes {
         let own = project.map(own_volumes);
-        let is_own = |name: &str| own.as_ref().is_none_or(|own| own.contains(name));
-        is_done |= objects(node, "volumes", "Volume", &is_own).await?;
+        let is_own = |name: &String| own.as_ref().is_none_or(|own| own.contains(name));
+        let names = volumes_of(node).await?.into_iter().map(|volume| volume.name).filter(is_own);
+        is_done |= objects(node, "volumes", "Volume", names.collect()).await?;
     }
     if !is_done {
         output::warnings(&[format!("No resource found to remove for project \"{}\".", node.project)]);
@@ -105,14 +108,17 @@ fn own_volumes(project: &Project) -> BTreeSet<String> {
     keys.filter(|key| !is_external(key)).map(|key| project.volume_name(key)).collect()
 }
 
-/// Removes the networks or volumes with the project's label that `is_own` accepts. Returns true if there were any.
-async fn objects(node: &Node<'_>, path: &str, kind: &str, is_own: &dyn Fn(&str) -> bool) -> Outcome<bool> {
-    let filter = [format!("label={}={}", label::PROJECT, node.project)];
-    let listed = node.api.get(Route::new(&[path]).filtered(&filter)?).await?;
-    // Volumes are in a field of the answer.
-    let listed = if listed.is_array() { &listed } else { &listed["Volumes"] };
-    let names = listed.as_array().into_iter().flatten().filter_map(|one| one["Name"].as_str());
-    let names: BTreeSet<&str> = names.filter(|name| is_own(name)).collect();
+/// Returns the route that lists the project's networks or volumes.
+fn of_project(node: &Node<'_>, path: &str) -> Outcome<Route> {
+    Route::new(&[path]).filtered(&[format!("label={}={}", label::PROJECT, node.project)])
+}
+
+async fn volumes_of(node: &Node<'_>) -> Outcome<Vec<VolumeSummary>> {
+    Ok(node.api.get::<VolumeList>(of_project(node, "volumes")?).await?.volumes)
+}
+
+/// Removes networks or volumes, except those in use. Returns false if there are none.
+async fn objects(node: &Node<'_>, path: &str, kind: &str, names: BTreeSet<String>) -> Outcome<bool> {
     for name in &names {
         match node.api.delete(Route::new(&[path, name])).await {
             Ok(_) => node.event(kind, name, "Removed"),
@@ -171,22 +177,16 @@ pub(crate) async fn rm(args: RmArgs, project: Option<&Project>, node: &Node<'_>)
 
 /// Prints the volumes of the project, or those that services mount.
 pub(crate) async fn volumes(format: Format, services: &[String], node: &Node<'_>) -> Outcome {
-    let filter = [format!("label={}={}", label::PROJECT, node.project)];
-    let listed = node.api.get(Route::new(&["volumes"]).filtered(&filter)?).await?;
+    let mut volumes = volumes_of(node).await?;
     let mut mounted = BTreeSet::new();
     for container in node.listed().await? {
-        let service = container["Labels"][label::SERVICE].as_str().unwrap_or_default();
-        if services.iter().any(|name| name == service) {
-            let mounts = container["Mounts"].as_array().into_iter().flatten();
-            mounted.extend(mounts.filter_map(|mount| mount["Name"].as_str().map(str::to_owned)));
+        if services.iter().any(|name| name == container.label(label::SERVICE)) {
+            mounted.extend(container.mounts.into_iter().map(|mount| mount.name));
         }
     }
-    let is_shown = |volume: &&Value| {
-        services.is_empty() || volume["Name"].as_str().is_some_and(|name| mounted.contains(name))
-    };
-    let mut volumes: Vec<&Value> = listed["Volumes"].as_array().into_iter().flatten().collect();
-    volumes.sort_by(|a, b| a["Name"].as_str().cmp(&b["Name"].as_str()));
-    volume::print(volumes.into_iter().filter(is_shown), format)
+    volumes.retain(|volume| services.is_empty() || mounted.contains(&volume.name));
+    volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    volume::print(volumes.iter(), format)
 }
 
 #[cfg(test)]

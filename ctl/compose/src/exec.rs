@@ -238,7 +238,7 @@ pub(crate) async fn port(args: PortArgs, node: &Node<'_>) -> Outcome {
 pub(crate) async fn top(services: &[String], node: &Node<'_>) -> Outcome {
     let mut rows: Vec<Vec<String>> = Vec::new();
     for one in node.chosen(services).await?.iter().filter(|one| one.is_running()) {
-        let found = node.api.get(Route::new(&["containers", &one.id, "top"])).await?;
+        let found = node.api.get_raw(Route::new(&["containers", &one.id, "top"])).await?;
         let words = |first: [String; 2], row: &Value| {
             let words = row.as_array().into_iter().flatten().filter_map(Value::as_str);
             first.into_iter().chain(words.map(str::to_owned)).collect::<Vec<_>>()

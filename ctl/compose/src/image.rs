@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 use swarm_ctl_base::docker_api::Route;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::{output, system};
+use swarm_ctl_container::image_row::short_id;
 use swarm_ctl_docker::image;
 use swarm_ctl_docker::image::pull::{Shown, pull};
 use swarm_ctl_docker::image::{Push, push_image};
@@ -131,7 +133,7 @@ fn id_of(about: &Value) -> Option<String> {
 
 /// Returns the node's description of an image, or `None` if the node does not have it.
 async fn about(node: &Node<'_>, image: &str) -> Outcome<Option<Value>> {
-    match node.api.get(Route::new(&["images", image, "json"])).await {
+    match node.api.get_raw(Route::new(&["images", image, "json"])).await {
         Ok(about) => Ok(Some(about)),
         Err(failure) if failure.is_missing() => Ok(None),
         Err(failure) => Err(failure),
@@ -186,50 +188,44 @@ pub(crate) async fn push(args: PushArgs, project: &Project, node: &Node<'_>) -> 
     several.finish()
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ContainerName", header: "CONTAINER" },
-    Column { field: "Repository", header: "REPOSITORY" },
-    Column { field: "Tag", header: "TAG" },
-    Column { field: "Platform", header: "PLATFORM" },
-    Column { field: "ID", header: "IMAGE ID" },
-    Column { field: "Size", header: "SIZE" },
-];
-
 /// Prints the images of the project's containers.
 pub(crate) async fn list(format: &Format, services: &[String], node: &Node<'_>) -> Outcome {
+    let mut containers = node.listed().await?;
+    containers
+        .retain(|one| services.is_empty() || services.iter().any(|name| name == one.label(label::SERVICE)));
+    containers.sort_by(|a, b| a.name().cmp(b.name()));
     let mut rows = Vec::new();
-    for container in node.listed().await? {
-        let service = container["Labels"][label::SERVICE].as_str().unwrap_or_default();
-        if !services.is_empty() && !services.iter().any(|name| name == service) {
-            continue;
-        }
-        let id = container["ImageID"].as_str().unwrap_or_default();
-        let about = node.api.get(Route::new(&["images", id, "json"])).await.unwrap_or_default();
-        let name = container["Image"].as_str().unwrap_or_default();
-        let (repository, tag) = image::split(name);
-        let name = container["Names"][0].as_str().unwrap_or_default().trim_start_matches('/').to_owned();
-        let part = |field: &str| about[field].as_str().unwrap_or_default();
-        let platform = format!("{}/{}", part("Os"), part("Architecture"));
-        let short = id.strip_prefix("sha256:").unwrap_or(id);
-        let size = output::human::size(about["Size"].as_u64().unwrap_or_default());
-        let tag = if tag.is_empty() { "latest" } else { tag };
-        let values: Vec<Value> = vec![
-            json!(name),
-            json!(repository),
-            json!(tag),
-            json!(platform),
-            json!(short.get(..12).unwrap_or(short)),
-            json!(size),
-        ];
-        rows.push(Row { shown: None, values });
+    for container in containers {
+        // The image may have been removed.
+        let image = node.api.get::<About>(Route::new(&["images", &container.image_id, "json"])).await;
+        rows.push((container, image.unwrap_or_default()));
     }
-    rows.sort_by(|a, b| a.values[0].as_str().cmp(&b.values[0].as_str()));
-    output::text(&Listing { columns: COLUMNS, rows }.render(format)?);
+    Listing::of(&rows)
+        .column("ContainerName", "CONTAINER", |(container, _)| container.name())
+        .column("Repository", "REPOSITORY", |(container, _)| image::split(&container.image).0)
+        .column("Tag", "TAG", |(container, _)| match image::split(&container.image) {
+            (_, "") => "latest",
+            (_, tag) => tag,
+        })
+        .column("Platform", "PLATFORM", |(_, image)| format!("{}/{}", image.os, image.architecture))
+        .column("ID", "IMAGE ID", |(container, _)| short_id(&container.image_id, false))
+        .column("Size", "SIZE", |(_, image)| output::human::size(image.size))
+        .print(format)?;
     Ok(())
+}
+
+/// The fields of `docker image inspect` that the list shows.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct About {
+    os: String,
+    architecture: String,
+    size: u64,
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use std::time::Duration;
 
     use super::*;

@@ -5,6 +5,7 @@ use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_gateway_model::summary::ContainerSummary;
 
 use super::label;
 use super::order::{self, Needs};
@@ -40,11 +41,10 @@ impl Node<'_> {
     }
 
     /// Returns all containers of the project as the API lists them.
-    pub(crate) async fn listed(&self) -> Outcome<Vec<Value>> {
+    pub(crate) async fn listed(&self) -> Outcome<Vec<ContainerSummary>> {
         let filter = [format!("label={}={}", label::PROJECT, self.project)];
         let route = Route::new(&["containers", "json"]).with("all", 1).filtered(&filter)?;
-        let mut listed = self.api.get(route).await?;
-        Ok(listed.as_array_mut().map(std::mem::take).unwrap_or_default())
+        self.api.list(route).await
     }
 
     /// Returns the containers of services, or all if no service is named, except those of `run`.
@@ -106,7 +106,7 @@ impl Node<'_> {
     }
 
     pub(crate) async fn inspect(&self, id: &str) -> Outcome<Value> {
-        self.api.get(Route::new(&["containers", id, "json"])).await
+        self.api.get_raw(Route::new(&["containers", id, "json"])).await
     }
 }
 

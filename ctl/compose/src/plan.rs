@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use swarm_gateway_model::summary::ContainerSummary;
 
 use super::label;
 
@@ -27,20 +27,19 @@ pub(crate) struct Found {
 
 impl Found {
     /// Reads an item of the API's list of containers.
-    pub(crate) fn read(container: &Value) -> Found {
-        let label = |name: &str| container["Labels"][name].as_str().unwrap_or_default().to_owned();
-        let name = container["Names"][0].as_str().unwrap_or_default();
+    pub(crate) fn read(container: &ContainerSummary) -> Found {
+        let label = |name: &str| container.label(name).to_owned();
         let needs = label(label::DEPENDS_ON);
         let needs = needs.split(',').filter_map(|one| one.split(':').next()).filter(|name| !name.is_empty());
         Found {
-            id: container["Id"].as_str().unwrap_or_default().to_owned(),
-            name: name.trim_start_matches('/').to_owned(),
+            id: container.id.clone(),
+            name: container.name().to_owned(),
             service: label(label::SERVICE),
             number: label(label::NUMBER).parse().unwrap_or_default(),
             is_one_off: label(label::ONE_OFF) == "True",
             hash: label(label::HASH),
             image: label(label::IMAGE),
-            state: container["State"].as_str().unwrap_or_default().to_owned(),
+            state: container.state.clone(),
             needs: needs.map(str::to_owned).collect(),
         }
     }
@@ -172,12 +171,16 @@ mod tests {
 
     #[test]
     fn containers_are_read_from_their_labels() {
-        let read = Found::read(&json!({
-            "Id": "0a", "Names": ["/shop-web-2"], "State": "running", "Labels": {
-                "com.docker.compose.service": "web", "com.docker.compose.container-number": "2",
-                "com.docker.compose.oneoff": "False", "com.docker.compose.depends_on": "db:service_healthy:false,cache:service_started:true",
-            },
-        }));
+        let labels = json!({
+            "com.docker.compose.service": "web", "com.docker.compose.container-number": "2",
+            "com.docker.compose.oneoff": "False", "com.docker.compose.depends_on": "db:service_healthy:false,cache:service_started:true",
+        });
+        let read = Found::read(&ContainerSummary {
+            names: vec!["/shop-web-2".into()],
+            state: "running".into(),
+            labels: serde_json::from_value(labels).unwrap(),
+            ..ContainerSummary::default()
+        });
         assert_eq!((read.service.as_str(), read.number, read.name.as_str()), ("web", 2, "shop-web-2"));
         assert_eq!(Vec::from_iter(&read.needs), ["cache", "db"]);
         assert!(read.is_running() && !read.is_one_off);

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
-use swarm_ctl_docker::ps::fields;
+use swarm_ctl_container::container_row::ContainerRow;
+use swarm_gateway_model::summary::{ContainerSummary, PortSummary};
 
 use super::label;
 use super::node::Node;
@@ -56,29 +57,6 @@ pub(crate) struct LsArgs {
     quiet: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Command", header: "COMMAND" },
-    Column { field: "Service", header: "SERVICE" },
-    Column { field: "RunningFor", header: "CREATED" },
-    Column { field: "Status", header: "STATUS" },
-    Column { field: "Ports", header: "PORTS" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "ExitCode", header: "" },
-    Column { field: "Health", header: "" },
-    Column { field: "ID", header: "" },
-    Column { field: "Labels", header: "" },
-    Column { field: "LocalVolumes", header: "" },
-    Column { field: "Mounts", header: "" },
-    Column { field: "Names", header: "" },
-    Column { field: "Networks", header: "" },
-    Column { field: "Project", header: "" },
-    Column { field: "Publishers", header: "" },
-    Column { field: "Size", header: "" },
-    Column { field: "State", header: "" },
-];
-
 pub(crate) async fn run(mut args: Args, project: Option<&Project>, node: &Node<'_>) -> Outcome {
     for filter in &args.filter {
         match filter.split_once('=') {
@@ -87,57 +65,75 @@ pub(crate) async fn run(mut args: Args, project: Option<&Project>, node: &Node<'
         }
     }
     let has_all = args.all || !args.status.is_empty();
-    let is_chosen = |one: &Value| {
-        let label = |name: &str| one["Labels"][name].as_str().unwrap_or_default();
-        let (service, state) = (label(label::SERVICE), one["State"].as_str().unwrap_or_default());
+    let is_chosen = |one: &ContainerSummary| {
+        let (service, state) = (one.label(label::SERVICE), one.state.as_str());
         let is_known = project.is_none_or(|project| project.model.services.contains_key(service));
         let is_own = args.names.is_empty() || args.names.iter().any(|name| name == service);
         let is_shown = has_all
-            || matches!(state, "running" | "restarting" | "paused") && label(label::ONE_OFF) != "True";
+            || matches!(state, "running" | "restarting" | "paused") && one.label(label::ONE_OFF) != "True";
         let has_state = args.status.is_empty() || args.status.iter().any(|wanted| wanted == state);
         is_own && is_shown && has_state && (args.orphans || is_known)
     };
-    let mut listed: Vec<Value> = node.listed().await?.into_iter().filter(is_chosen).collect();
-    listed.sort_by_key(|one| one["Names"][0].as_str().unwrap_or_default().to_owned());
+    let mut listed: Vec<ContainerSummary> = node.listed().await?.into_iter().filter(is_chosen).collect();
+    listed.sort_by(|a, b| a.name().cmp(b.name()));
     if args.services {
-        let services = listed.iter().filter_map(|one| one["Labels"][label::SERVICE].as_str());
+        let services = listed.iter().filter_map(|one| one.labels.get(label::SERVICE));
         services.collect::<BTreeSet<_>>().iter().for_each(|name| output::line(name));
         return Ok(());
     }
     if args.format.quiet {
-        listed.iter().for_each(|one| output::line(one["Id"].as_str().unwrap_or_default()));
+        listed.iter().for_each(|one| output::line(&one.id));
         return Ok(());
     }
-    let rows = listed.iter().map(|one| row(one, args.no_trunc)).collect();
-    output::text(&Listing { columns: COLUMNS, rows }.render(&args.format)?);
+    listing(&listed, args.no_trunc).print(&args.format)?;
     Ok(())
 }
 
-fn row(container: &Value, is_whole: bool) -> Row {
-    let mut own = fields(container, is_whole, system::now());
-    let status = own["Status"].as_str().unwrap_or_default().to_owned();
-    let health =
-        status.rsplit_once('(').map(|(_, rest)| rest.trim_end_matches(')').trim_start_matches("health: "));
-    let health = health.filter(|health| matches!(*health, "healthy" | "unhealthy" | "starting"));
-    let code = status.strip_prefix("Exited (").and_then(|rest| rest.split_once(')'));
-    let code = code.and_then(|(code, _)| code.parse::<i64>().ok()).unwrap_or_default();
-    let port = |port: &Value| {
-        json!({
-            "URL": port["IP"].as_str().unwrap_or_default(), "TargetPort": port["PrivatePort"],
-            "PublishedPort": port["PublicPort"].as_u64().unwrap_or_default(), "Protocol": port["Type"],
-        })
-    };
-    let ports: Vec<Value> = container["Ports"].as_array().into_iter().flatten().map(port).collect();
-    let created = human::time(own["CreatedAt"].as_str().unwrap_or_default());
-    own.insert("CreatedAt".into(), created.into());
-    own.insert("Name".into(), own["Names"].clone());
-    own.insert("Service".into(), container["Labels"][label::SERVICE].clone());
-    own.insert("Project".into(), container["Labels"][label::PROJECT].clone());
-    own.insert("Health".into(), health.unwrap_or_default().into());
-    own.insert("ExitCode".into(), code.into());
-    own.insert("Publishers".into(), ports.into());
-    let values = COLUMNS.iter().map(|column| own.get(column.field).cloned().unwrap_or_default());
-    Row { shown: None, values: values.collect() }
+fn listing(containers: &[ContainerSummary], is_whole: bool) -> Listing {
+    let now = system::now();
+    let rows: Vec<_> = containers.iter().map(|one| (one, ContainerRow::new(one, is_whole, now))).collect();
+    Listing::of(&rows)
+        .column("Name", "NAME", |(_, row)| &row.names)
+        .column("Image", "IMAGE", |(_, row)| &row.image)
+        .column("Command", "COMMAND", |(_, row)| &row.command)
+        .column("Service", "SERVICE", |(one, _)| one.labels.get(label::SERVICE))
+        .column("RunningFor", "CREATED", |(_, row)| &row.running_for)
+        .column("Status", "STATUS", |(_, row)| &row.status)
+        .column("Ports", "PORTS", |(_, row)| &row.ports)
+        .field("CreatedAt", |(_, row)| human::time(&row.created.to_string()))
+        .field("ExitCode", |(one, _)| exit_code(&one.status).unwrap_or_default())
+        .field("Health", |(one, _)| health(&one.status).unwrap_or_default())
+        .field("ID", |(_, row)| &row.id)
+        .field("Labels", |(_, row)| &row.labels)
+        .field("LocalVolumes", |(_, row)| &row.local_volumes)
+        .field("Mounts", |(_, row)| &row.mounts)
+        .field("Names", |(_, row)| &row.names)
+        .field("Networks", |(_, row)| &row.networks)
+        .field("Project", |(one, _)| one.labels.get(label::PROJECT))
+        .field("Publishers", |(one, _)| Vec::from_iter(one.ports.iter().map(publisher)))
+        .field("Size", |(_, row)| &row.size)
+        .field("State", |(_, row)| &row.state)
+        .finish()
+}
+
+/// Docker's list has the health only in the text of the status.
+fn health(status: &str) -> Option<&str> {
+    let (_, rest) = status.rsplit_once('(')?;
+    let health = rest.trim_end_matches(')').trim_start_matches("health: ");
+    matches!(health, "healthy" | "unhealthy" | "starting").then_some(health)
+}
+
+/// The same holds for the exit code.
+fn exit_code(status: &str) -> Option<i64> {
+    let (code, _) = status.strip_prefix("Exited (")?.split_once(')')?;
+    code.parse().ok()
+}
+
+fn publisher(port: &PortSummary) -> Value {
+    json!({
+        "URL": port.ip, "TargetPort": port.private_port,
+        "PublishedPort": port.public_port.unwrap_or_default(), "Protocol": port.protocol,
+    })
 }
 
 /// Lists the projects with containers on the node.
@@ -151,15 +147,15 @@ pub(crate) async fn projects(args: &LsArgs, api: &DockerApi) -> Outcome {
     }
     let filter = [format!("label={}", label::PROJECT)];
     let route = Route::new(&["containers", "json"]).when("all", args.all).filtered(&filter)?;
-    let listed = api.get(route).await?;
+    let listed: Vec<ContainerSummary> = api.list(route).await?;
     let mut projects: BTreeMap<&str, (BTreeMap<&str, u32>, &str)> = BTreeMap::new();
-    for one in listed.as_array().into_iter().flatten() {
-        let label = |name: &str| one["Labels"][name].as_str().unwrap_or_default();
+    for one in &listed {
+        let label = |name: &str| one.label(name);
         if label(label::ONE_OFF) == "True" {
             continue;
         }
         let (states, files) = projects.entry(label(label::PROJECT)).or_default();
-        *states.entry(one["State"].as_str().unwrap_or_default()).or_default() += 1;
+        *states.entry(&one.state).or_default() += 1;
         *files = label(label::FILES);
     }
     projects.retain(|name, _| wanted.iter().all(|text| name.contains(text)));

@@ -58,7 +58,7 @@ struct Object<'a> {
 impl Object<'_> {
     async fn make(mut self, node: &Node<'_>, key_label: &str) -> Outcome {
         let kind = self.kind.to_lowercase();
-        let existing = match node.api.get(Route::new(&[self.path, &self.name])).await {
+        let existing = match node.api.get_raw(Route::new(&[self.path, &self.name])).await {
             Ok(existing) => Some(existing),
             Err(failure) if failure.is_missing() => None,
             Err(failure) => return Err(failure),
@@ -111,7 +111,7 @@ impl Object<'_> {
 }
 
 async fn is_worker(node: &Node<'_>) -> Outcome<bool> {
-    let info = node.api.get(Route::new(&["info"])).await?;
+    let info = node.api.get_raw(Route::new(&["info"])).await?;
     Ok(info["Swarm"]["LocalNodeState"] == "active" && info["Swarm"]["ControlAvailable"] != true)
 }
 

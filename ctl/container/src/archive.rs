@@ -71,7 +71,7 @@ async fn stat_in_container(
         Ok(answer) => answer,
         Err(failure) if failure.is_missing() => {
             // The container itself may be missing: the answer to HEAD has no message.
-            api.get(Route::new(&["containers", container, "json"])).await?;
+            api.get_raw(Route::new(&["containers", container, "json"])).await?;
             return Ok(None);
         }
         Err(failure) => return Err(failure),

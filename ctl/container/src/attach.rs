@@ -24,7 +24,7 @@ pub async fn connect(
     keys: DetachKeys,
     start: Start,
 ) -> Outcome {
-    let about = api.get(Route::new(&["containers", container, "json"])).await?;
+    let about = api.get_raw(Route::new(&["containers", container, "json"])).await?;
     let is = |place: &str| about.pointer(place).and_then(Value::as_bool).unwrap_or_default();
     if start == Start::No && !is("/State/Running") {
         return Err(Failure::Refused("You cannot attach to a stopped container, start it first".into()));

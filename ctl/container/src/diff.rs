@@ -19,7 +19,7 @@ pub async fn diff(subject: &Subject<'_>) -> Outcome {
             }
         }
         Subject::Container(api, name) => {
-            let changes = api.get(Route::new(&["containers", *name, "changes"])).await?;
+            let changes = api.get_raw(Route::new(&["containers", *name, "changes"])).await?;
             let lines = changes.as_array().into_iter().flatten().map(|change| {
                 line(change["Kind"].as_i64().unwrap_or_default(), change["Path"].as_str().unwrap_or_default())
             });

@@ -83,6 +83,6 @@ async fn in_container(api: &DockerApi, name: &str, exec: Exec) -> Outcome<i64> {
     if session.run().await? == End::Detached {
         return Ok(0);
     }
-    let about = api.get(Route::new(&["exec", id, "json"])).await?;
+    let about = api.get_raw(Route::new(&["exec", id, "json"])).await?;
     about["ExitCode"].as_i64().ok_or_else(|| Failure::Refused("the program's exit code is unknown".into()))
 }

@@ -12,12 +12,12 @@ fn route(container: &str) -> Route {
 
 /// Prints all ports with their addresses on the node, or the addresses of one, given as `PORT[/PROTOCOL]`.
 pub async fn port(api: &DockerApi, container: &str, port: Option<String>) -> Outcome {
-    let mut about = match api.get(route(container)).await {
+    let mut about = match api.get_raw(route(container)).await {
         Ok(about) => about,
         Err(failure) => {
             let id = task_instead(api, container, failure).await?;
             output::note("`swarmctl service ls` shows the ports that a service publishes on all nodes");
-            api.get(route(&id)).await?
+            api.get_raw(route(&id)).await?
         }
     };
     let ports = about["NetworkSettings"]["Ports"].take();

@@ -1,13 +1,14 @@
 //! `docker builder …` and `docker plugin ls`.
 
 use clap::Subcommand;
+use serde::Deserialize;
 use serde_json::Value;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_container::build;
+use swarm_ctl_container::image_row::short_id;
 use swarm_ctl_flags::size;
 
 use super::state::reclaimed;
@@ -68,22 +69,30 @@ pub async fn run(command: BuilderCommand, api: &DockerApi) -> Outcome {
     Ok(())
 }
 
-const PLUGINS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Description", header: "DESCRIPTION" },
-    Column { field: "Enabled", header: "ENABLED" },
-];
-
 pub async fn engine(command: EngineCommand, api: &DockerApi) -> Outcome {
     let EngineCommand::Ls { format, filter, no_trunc } = command;
-    let listed = api.get(Route::new(&["plugins"]).filtered(&filter)?).await?;
-    let row = |plugin: &Value| {
-        let id = super::image::short_id(plugin["Id"].as_str().unwrap_or_default(), no_trunc).to_owned();
-        let about = plugin["Config"]["Description"].clone();
-        Row { shown: None, values: vec![id.into(), plugin["Name"].clone(), about, plugin["Enabled"].clone()] }
-    };
-    let rows = listed.as_array().into_iter().flatten().map(row).collect();
-    output::text(&Listing { columns: PLUGINS, rows }.render(&format)?);
+    let plugins: Vec<Plugin> = api.list(Route::new(&["plugins"]).filtered(&filter)?).await?;
+    Listing::of(&plugins)
+        .column("ID", "ID", |plugin| short_id(&plugin.id, no_trunc))
+        .column("Name", "NAME", |plugin| &plugin.name)
+        .column("Description", "DESCRIPTION", |plugin| &plugin.config.description)
+        .column("Enabled", "ENABLED", |plugin| plugin.enabled)
+        .print(&format)?;
     Ok(())
+}
+
+/// A plugin of Docker's daemon. swarmd has none.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Plugin {
+    id: String,
+    name: String,
+    enabled: bool,
+    config: PluginConfig,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct PluginConfig {
+    description: String,
 }

@@ -5,13 +5,14 @@ mod refused;
 use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_ctl_base::arguments;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_container::build;
+use swarm_gateway_model::summary::DiskUsage;
 use swarm_types::image::name::with_default_tag;
 
 use self::refused::PluginFlags;
@@ -149,23 +150,14 @@ async fn build(args: BuildArgs, api: &DockerApi) -> Outcome {
 }
 
 async fn du(api: &DockerApi) -> Outcome {
-    const COLUMNS: &[Column] = &[
-        Column { field: "ID", header: "ID" },
-        Column { field: "Reclaimable", header: "RECLAIMABLE" },
-        Column { field: "Size", header: "SIZE" },
-    ];
-    let usage = api.get(Route::new(&["system", "df"])).await?;
-    let parts: Vec<&Value> = usage["BuildCache"].as_array().into_iter().flatten().collect();
-    let size = |part: &&Value| part["Size"].as_u64().unwrap_or_default();
-    let is_free = |part: &&Value| part["InUse"] != true;
-    let row = |part: &&Value| {
-        let values = vec![part["ID"].clone(), json!(is_free(part)), json!(human::size(size(part)))];
-        Row { shown: None, values }
-    };
-    let rows = parts.iter().map(row).collect();
-    output::text(&Listing { columns: COLUMNS, rows }.render(&Format::default())?);
-    let free = parts.iter().copied().filter(|part| is_free(part)).map(|part| size(&part)).sum();
-    let total = parts.iter().map(size).sum();
+    let parts = api.get::<DiskUsage>(Route::new(&["system", "df"])).await?.build_cache;
+    Listing::of(&parts)
+        .column("ID", "ID", |part| &part.id)
+        .column("Reclaimable", "RECLAIMABLE", |part| !part.in_use)
+        .column("Size", "SIZE", |part| human::size(part.size))
+        .print(&Format::default())?;
+    let free = parts.iter().filter(|part| !part.in_use).map(|part| part.size).sum();
+    let total = parts.iter().map(|part| part.size).sum();
     output::text(&format!("Reclaimable: {}\nTotal:       {}\n", human::size(free), human::size(total)));
     Ok(())
 }
@@ -188,7 +180,7 @@ async fn look(image: &str, api: &DockerApi) -> Outcome {
 
 /// Returns the platform of the called node.
 async fn platform(api: &DockerApi) -> Outcome<String> {
-    let version = api.get(Route::new(&["version"])).await?;
+    let version = api.get_raw(Route::new(&["version"])).await?;
     let text = |field: &str| version[field].as_str().unwrap_or_default();
     Ok(format!("{}/{}", text("Os"), text("Arch")))
 }
@@ -203,21 +195,25 @@ async fn inspect(name: &str, api: &DockerApi) -> Outcome {
 }
 
 async fn ls(format: Option<String>, api: &DockerApi) -> Outcome {
-    const COLUMNS: &[Column] = &[
-        Column { field: "Name", header: "NAME/NODE" },
-        Column { field: "DriverEndpoint", header: "DRIVER/ENDPOINT" },
-        Column { field: "Status", header: "STATUS" },
-        Column { field: "Platforms", header: "PLATFORMS" },
-    ];
-    // The first line is the builder, the second one its only node.
+    enum Line {
+        Builder,
+        Node,
+    }
     let is_table = format.as_deref().is_none_or(|format| format == "table");
     let (builder, node) = if is_table { ("default*", " \\_ default") } else { (NAME, NAME) };
     let platform = platform(api).await?;
-    let rows = [[builder, "docker", "", ""], [node, node, "running", &platform]];
-    let rows =
-        rows.iter().map(|row| Row { shown: None, values: row.iter().map(|cell| json!(cell)).collect() });
-    let listing = Listing { columns: COLUMNS, rows: rows.collect() };
-    output::text(&listing.render(&Format { format, quiet: false })?);
+    let by_line = |of_builder, of_node| {
+        move |line: &Line| match line {
+            Line::Builder => of_builder,
+            Line::Node => of_node,
+        }
+    };
+    Listing::of(&[Line::Builder, Line::Node])
+        .column("Name", "NAME/NODE", by_line(builder, node))
+        .column("DriverEndpoint", "DRIVER/ENDPOINT", by_line("docker", node))
+        .column("Status", "STATUS", by_line("", "running"))
+        .column("Platforms", "PLATFORMS", by_line("", &platform))
+        .print(&Format { format, quiet: false })?;
     Ok(())
 }
 

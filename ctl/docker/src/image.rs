@@ -6,20 +6,21 @@ pub mod pull;
 mod transfer;
 mod tree;
 
-pub(crate) use ls::short as short_id;
 pub(crate) use transfer::push_tag;
 pub use transfer::{ImportArgs, Push, import, push_image};
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_ctl_container::build;
+use swarm_ctl_container::image_row::{age, from_seconds, short_id};
 use swarm_gateway_model::platform::{fits, to_json};
+use swarm_gateway_model::summary::{HistoryStep, SearchResult};
 use swarm_types::image::name::{ImageName, without_digest};
 use swarm_types::time::Timestamp;
 
@@ -206,7 +207,7 @@ pub(crate) async fn check_platform(api: &DockerApi, image: &str, platform: &str)
     if platform.is_empty() {
         return Ok(());
     }
-    let about = api.get(Route::new(&["images", image, "json"])).await?;
+    let about = api.get_raw(Route::new(&["images", image, "json"])).await?;
     let text = |field: &str| about[field].as_str().unwrap_or_default();
     match fits(platform, text("Os"), text("Architecture"), text("Variant")) {
         true => Ok(()),
@@ -224,50 +225,31 @@ pub fn split(name: &str) -> (&str, &str) {
         .map_or((parts.repository, parts.tag.unwrap_or_default()), |digest| (without_digest(name), digest))
 }
 
-/// For `--human=false`.
-const PLAIN_HISTORY: &[Column] = &[
-    Column { field: "ID", header: "IMAGE" },
-    Column { field: "CreatedSince", header: "" },
-    Column { field: "CreatedAt", header: "CREATED AT" },
-    Column { field: "CreatedBy", header: "CREATED BY" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Comment", header: "COMMENT" },
-];
-
-const HISTORY: &[Column] = &[
-    Column { field: "ID", header: "IMAGE" },
-    Column { field: "CreatedSince", header: "CREATED" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "CreatedBy", header: "CREATED BY" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Comment", header: "COMMENT" },
-];
-
 async fn history(args: HistoryArgs, api: &DockerApi) -> Outcome {
     check_platform(api, &args.image, &args.platform).await?;
-    let steps = api.get(of_platform(Route::new(&["images", &args.image, "history"]), &args.platform)).await?;
-    let now = system::now();
-    let steps = steps.as_array().into_iter().flatten();
-    let rows = steps.map(|step| history_row(step, args.no_trunc, args.human, now)).collect();
-    let columns = if args.human { HISTORY } else { PLAIN_HISTORY };
-    output::text(&Listing { columns, rows }.render(&args.format)?);
+    let steps =
+        api.list(of_platform(Route::new(&["images", &args.image, "history"]), &args.platform)).await?;
+    history_listing(&steps, args.no_trunc, args.human, system::now()).print(&args.format)?;
     Ok(())
 }
 
-fn history_row(step: &Value, is_whole: bool, is_human: bool, now: Timestamp) -> Row {
-    let text = |field: &str| step[field].as_str().unwrap_or_default();
-    let (age, created) = ls::age(step["Created"].as_u64().unwrap_or_default(), now);
-    let size = step["Size"].as_u64().unwrap_or_default();
-    let by = if is_whole { text("CreatedBy").to_owned() } else { human::cut(text("CreatedBy"), 45) };
-    let values = vec![
-        json!(ls::short(text("Id"), is_whole)),
-        json!(age),
-        json!(created.replace(".000Z", "Z")),
-        json!(by),
-        json!(if is_human { human::size(size) } else { size.to_string() }),
-        json!(text("Comment")),
-    ];
-    Row { shown: None, values }
+fn history_listing(steps: &[HistoryStep], is_whole: bool, is_human: bool, now: Timestamp) -> Listing {
+    let time =
+        |at: Timestamp| if at.is_zero() { String::new() } else { at.to_string().replace(".000Z", "Z") };
+    Listing::of(steps)
+        .column("ID", "IMAGE", |step| short_id(&step.id, is_whole))
+        .column("CreatedSince", if is_human { "CREATED" } else { "" }, |step| {
+            age(from_seconds(step.created), now)
+        })
+        .column("CreatedAt", if is_human { "" } else { "CREATED AT" }, |step| {
+            time(from_seconds(step.created))
+        })
+        .column("CreatedBy", "CREATED BY", |step| {
+            if is_whole { step.created_by.clone() } else { human::cut(&step.created_by, 45) }
+        })
+        .column("Size", "SIZE", |step| if is_human { human::size(step.size) } else { step.size.to_string() })
+        .column("Comment", "COMMENT", |step| &step.comment)
+        .finish()
 }
 
 async fn rm(args: RmArgs, api: &DockerApi) -> Outcome {
@@ -307,31 +289,19 @@ async fn tag(args: TagArgs, api: &DockerApi) -> Outcome {
     api.post(route, &Value::Null).await.map(drop)
 }
 
-const FOUND: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Description", header: "DESCRIPTION" },
-    Column { field: "StarCount", header: "STARS" },
-    Column { field: "IsOfficial", header: "OFFICIAL" },
-];
-
 async fn search(args: SearchArgs, api: &DockerApi) -> Outcome {
     let limit = args.limit.map(|limit| limit.to_string()).unwrap_or_default();
     let route = Route::new(&["images", "search"]).with("term", &args.term).with("limit", limit);
-    let found = api.get(route.filtered(&args.filter)?).await?;
-    let row = |image: &Value| {
-        let about = image["description"].as_str().unwrap_or_default().replace('\n', " ");
-        let is_official = image["is_official"].as_bool().unwrap_or_default();
-        let values = vec![
-            image["name"].clone(),
-            json!(if args.no_trunc { about } else { human::cut(&about, 45) }),
-            image["star_count"].clone(),
-            json!(if is_official { "[OK]" } else { "" }),
-        ];
-        Row { shown: None, values }
-    };
-    let rows = found.as_array().into_iter().flatten().map(row).collect();
-    let format = Format { format: args.format, quiet: false };
-    output::text(&Listing { columns: FOUND, rows }.render(&format)?);
+    let found: Vec<SearchResult> = api.list(route.filtered(&args.filter)?).await?;
+    Listing::of(&found)
+        .column("Name", "NAME", |image| &image.name)
+        .column("Description", "DESCRIPTION", |image| {
+            let about = image.description.replace('\n', " ");
+            if args.no_trunc { about } else { human::cut(&about, 45) }
+        })
+        .column("StarCount", "STARS", |image| image.star_count)
+        .column("IsOfficial", "OFFICIAL", |image| if image.is_official { "[OK]" } else { "" })
+        .print(&Format { format: args.format, quiet: false })?;
     Ok(())
 }
 
@@ -358,15 +328,14 @@ mod tests {
     use swarm_ctl_base::output::listing::Format;
     use swarm_types::time::Timestamp;
 
-    use super::{HISTORY, Listing, PLAIN_HISTORY, history_row, split};
+    use super::{history_listing, split};
 
     #[test]
     fn steps_are_for_people_or_for_programs() {
         let step = json!({"Id": "<missing>", "Created": 60, "CreatedBy": "RUN make", "Size": 2_426_880, "Comment": ""});
+        let steps = [serde_json::from_value(step).unwrap()];
         let show = |is_human| {
-            let columns = if is_human { HISTORY } else { PLAIN_HISTORY };
-            let rows = vec![history_row(&step, false, is_human, Timestamp(240_000))];
-            Listing { columns, rows }.render(&Format::default()).unwrap()
+            history_listing(&steps, false, is_human, Timestamp(240_000)).render(&Format::default()).unwrap()
         };
         assert!(show(true).contains("3 minutes ago   RUN make     2.43MB"), "{}", show(true));
         assert!(show(false).contains("1970-01-01T00:01:00Z   RUN make     2426880"), "{}", show(false));

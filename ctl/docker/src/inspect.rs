@@ -94,7 +94,7 @@ pub struct TopArgs {
 }
 
 async fn container(api: &DockerApi, name: &str, has_size: bool) -> Outcome<Value> {
-    api.get(Route::new(&["containers", name, "json"]).when("size", has_size)).await
+    api.get_raw(Route::new(&["containers", name, "json"]).when("size", has_size)).await
 }
 
 pub(crate) async fn containers(args: Args, api: &DockerApi) -> Outcome {
@@ -111,9 +111,10 @@ pub(crate) async fn images(args: ImageArgs, api: &DockerApi) -> Outcome {
     let mut found = Found::new("image");
     for name in &args.images {
         check_platform(api, name, &args.platform).await?;
-        if let Some(object) = found
-            .note(name, api.get(of_platform(Route::new(&["images", name, "json"]), &args.platform)).await)?
-        {
+        if let Some(object) = found.note(
+            name,
+            api.get_raw(of_platform(Route::new(&["images", name, "json"]), &args.platform)).await,
+        )? {
             found.object(object);
         }
     }
@@ -136,14 +137,14 @@ async fn first(api: &DockerApi, kinds: &[Kind], name: &str, has_size: bool) -> O
     for kind in kinds {
         let object = match kind {
             Kind::Container => container(api, name, has_size).await,
-            Kind::Image => api.get(Route::new(&["images", name, "json"])).await,
-            Kind::Network => api.get(Route::new(&["networks", name])).await,
-            Kind::Volume => api.get(Route::new(&["volumes", name])).await,
-            Kind::Service => api.get(Route::new(&["services", name])).await,
-            Kind::Task => api.get(Route::new(&["tasks", name])).await,
-            Kind::Node => api.get(Route::new(&["nodes", name])).await,
-            Kind::Secret => api.get(Route::new(&["secrets", name])).await,
-            Kind::Config => api.get(Route::new(&["configs", name])).await,
+            Kind::Image => api.get_raw(Route::new(&["images", name, "json"])).await,
+            Kind::Network => api.get_raw(Route::new(&["networks", name])).await,
+            Kind::Volume => api.get_raw(Route::new(&["volumes", name])).await,
+            Kind::Service => api.get_raw(Route::new(&["services", name])).await,
+            Kind::Task => api.get_raw(Route::new(&["tasks", name])).await,
+            Kind::Node => api.get_raw(Route::new(&["nodes", name])).await,
+            Kind::Secret => api.get_raw(Route::new(&["secrets", name])).await,
+            Kind::Config => api.get_raw(Route::new(&["configs", name])).await,
         };
         match object {
             // Only managers know the kinds of the cluster.
@@ -160,7 +161,7 @@ pub(crate) async fn port(args: PortArgs, api: &DockerApi) -> Outcome {
 
 pub(crate) async fn top(args: TopArgs, api: &DockerApi) -> Outcome {
     let route = Route::new(&["containers", &args.container, "top"]).with("ps_args", args.options.join(" "));
-    let found = api.get(route).await?;
+    let found = api.get_raw(route).await?;
     let words = |row: &Value| {
         let words = row.as_array().into_iter().flatten().filter_map(Value::as_str);
         words.map(str::to_owned).collect::<Vec<_>>()

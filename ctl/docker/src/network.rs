@@ -9,10 +9,12 @@ use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::image_row::short_id;
 use swarm_ctl_flags::label;
 use swarm_ctl_flags::standalone::{pairs, set};
+use swarm_gateway_model::summary::NetworkSummary;
 
 use super::state::deleted;
 
@@ -162,18 +164,6 @@ pub struct LsArgs {
     no_trunc: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "NETWORK ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Driver", header: "DRIVER" },
-    Column { field: "Scope", header: "SCOPE" },
-    Column { field: "Internal", header: "" },
-    Column { field: "IPv4", header: "" },
-    Column { field: "IPv6", header: "" },
-    Column { field: "Labels", header: "" },
-    Column { field: "CreatedAt", header: "" },
-];
-
 pub async fn run(command: NetworkCommand, api: &DockerApi) -> Outcome {
     match command {
         NetworkCommand::Connect(args) => connect(args, api).await,
@@ -192,7 +182,7 @@ pub async fn run(command: NetworkCommand, api: &DockerApi) -> Outcome {
             let mut found = Found::new("network");
             for name in &networks {
                 let route = Route::new(&["networks", name]).when("verbose", verbose);
-                if let Some(object) = found.note(name, api.get(route).await)? {
+                if let Some(object) = found.note(name, api.get_raw(route).await)? {
                     found.object(object);
                 }
             }
@@ -281,28 +271,20 @@ fn body(args: &CreateArgs) -> Outcome<Value> {
 }
 
 async fn ls(args: LsArgs, api: &DockerApi) -> Outcome {
-    let listed = api.get(Route::new(&["networks"]).filtered(&args.filter)?).await?;
-    let row = |network: &Value| {
-        let text = |field: &str| network[field].as_str().unwrap_or_default();
-        let id = if args.no_trunc { text("Id") } else { text("Id").get(..12).unwrap_or(text("Id")) };
-        let labels = network["Labels"].as_object().cloned().unwrap_or_default();
-        let label = |(key, value): (&String, &Value)| format!("{key}={}", value.as_str().unwrap_or_default());
-        let values = vec![
-            json!(id),
-            json!(text("Name")),
-            json!(text("Driver")),
-            json!(text("Scope")),
-            json!(network["Internal"].to_string()),
-            json!((network["EnableIPv4"] != false).to_string()),
-            json!(network["EnableIPv6"].to_string()),
-            json!(labels.iter().map(label).collect::<Vec<_>>().join(",")),
-            json!(human::time(text("Created"))),
-        ];
-        Row { shown: None, values }
-    };
-    let mut rows: Vec<Row> = listed.as_array().into_iter().flatten().map(row).collect();
-    rows.sort_by_key(|row| row.values[1].to_string());
-    output::text(&Listing { columns: COLUMNS, rows }.render(&args.format)?);
+    let mut networks: Vec<NetworkSummary> =
+        api.list(Route::new(&["networks"]).filtered(&args.filter)?).await?;
+    networks.sort_by(|a, b| a.name.cmp(&b.name));
+    Listing::of(&networks)
+        .column("ID", "NETWORK ID", |network| short_id(&network.id, args.no_trunc))
+        .column("Name", "NAME", |network| &network.name)
+        .column("Driver", "DRIVER", |network| &network.driver)
+        .column("Scope", "SCOPE", |network| &network.scope)
+        .field("Internal", |network| network.internal.to_string())
+        .field("IPv4", |network| network.has_ipv4.to_string())
+        .field("IPv6", |network| network.has_ipv6.to_string())
+        .field("Labels", |network| human::labels(&network.labels))
+        .field("CreatedAt", |network| human::time(&network.created))
+        .print(&args.format)?;
     Ok(())
 }
 

@@ -1,13 +1,12 @@
 //! `container ls`: lists the containers that the called node knows.
 
-use serde_json::{Map, Value, json};
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
-use swarm_ctl_base::output::{self, human};
+use swarm_ctl_base::output::human;
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::system;
-use swarm_types::image::name::without_digest;
-use swarm_types::text::human::duration;
+use swarm_ctl_container::container_row::{self, ContainerRow};
+use swarm_gateway_model::summary::ContainerSummary;
 use swarm_types::time::Timestamp;
 
 #[derive(Debug, Default, clap::Args)]
@@ -36,43 +35,6 @@ pub struct Args {
     size: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "CONTAINER ID" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Command", header: "COMMAND" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "RunningFor", header: "CREATED" },
-    Column { field: "Status", header: "STATUS" },
-    Column { field: "State", header: "" },
-    Column { field: "Ports", header: "PORTS" },
-    Column { field: "Names", header: "NAMES" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Mounts", header: "" },
-    Column { field: "LocalVolumes", header: "" },
-    Column { field: "Networks", header: "" },
-    Column { field: "Size", header: "" },
-];
-
-/// Place of the time in the columns.
-const CREATED_AT: usize = 3;
-
-const WITH_SIZE: &[Column] = &[
-    Column { field: "ID", header: "CONTAINER ID" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Command", header: "COMMAND" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "RunningFor", header: "CREATED" },
-    Column { field: "Status", header: "STATUS" },
-    Column { field: "State", header: "" },
-    Column { field: "Ports", header: "PORTS" },
-    Column { field: "Names", header: "NAMES" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Mounts", header: "" },
-    Column { field: "LocalVolumes", header: "" },
-    Column { field: "Networks", header: "" },
-    Column { field: "Size", header: "SIZE" },
-];
-
 pub async fn run(args: Args, api: &DockerApi) -> Outcome {
     let last = if args.latest { Some(1) } else { args.last.filter(|last| *last > 0) };
     // The node measures the sizes only if they are shown.
@@ -83,111 +45,40 @@ pub async fn run(args: Args, api: &DockerApi) -> Outcome {
         .when("size", has_sizes)
         .with("limit", last.map(|last| last.to_string()).unwrap_or_default())
         .filtered(&args.filter)?;
-    let listed = api.get(route).await?;
-    let now = system::now();
-    let rows = listed.as_array().into_iter().flatten();
-    let row = |container: &Value| {
-        let mut row = row(container, args.no_trunc, now);
-        row.values[CREATED_AT] = json!(human::time(row.values[CREATED_AT].as_str().unwrap_or_default()));
-        row
-    };
-    let rows = rows.map(row).collect();
-    let columns = if args.size { WITH_SIZE } else { COLUMNS };
-    output::text(&Listing { columns, rows }.render(&args.format)?);
+    let containers = api.list(route).await?;
+    listing(&containers, &args, system::now()).print(&args.format)?;
     Ok(())
 }
 
-/// Returns a container's values by the names of their columns.
-pub fn fields(container: &Value, is_whole: bool, now: Timestamp) -> Map<String, Value> {
-    let names = COLUMNS.iter().map(|column| column.field.to_owned());
-    names.zip(row(container, is_whole, now).values).collect()
-}
-
-/// Returns a field of a container as text.
-fn text<'a>(container: &'a Value, field: &str) -> &'a str {
-    container[field].as_str().unwrap_or_default()
-}
-
-fn row(container: &Value, is_whole: bool, now: Timestamp) -> Row {
-    let id = text(container, "Id");
-    let short = if is_whole { id } else { id.get(..12).unwrap_or(id) };
-    let image = text(container, "Image");
-    let image = if is_whole { image } else { without_digest(image) };
-    let command = text(container, "Command");
-    let command = if is_whole { command.to_owned() } else { human::cut(command, 20) };
-    let created = Timestamp(container["Created"].as_u64().unwrap_or_default() * 1000);
-    let names = container["Names"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let names: Vec<&str> = names.map(|name| name.trim_start_matches('/')).collect();
-    let labels = container["Labels"].as_object().into_iter().flatten();
-    let labels: Vec<String> =
-        labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
-    let mounts = container["Mounts"].as_array().into_iter().flatten();
-    let source = |mount: &Value| {
-        let name = if text(mount, "Name").is_empty() { text(mount, "Source") } else { text(mount, "Name") };
-        if is_whole { name.to_owned() } else { human::cut(name, 15) }
-    };
-    let is_volume = |mount: &&Value| text(mount, "Type") == "volume";
-    let volumes = mounts.clone().filter(is_volume).count();
-    let networks = container.pointer("/NetworkSettings/Networks").and_then(Value::as_object);
-    let networks: Vec<&str> = networks.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
-    let bytes = |field: &str| container[field].as_u64().unwrap_or_default();
-    let size = match bytes("SizeRootFs") {
-        0 => human::size(bytes("SizeRw")),
-        whole => format!("{} (virtual {})", human::size(bytes("SizeRw")), human::size(whole)),
-    };
-    Row {
-        shown: None,
-        values: vec![
-            json!(short),
-            json!(image),
-            json!(format!("\"{command}\"")),
-            json!(created.to_string()),
-            json!(format!("{} ago", duration(now.since(created)))),
-            json!(text(container, "Status")),
-            json!(text(container, "State")),
-            json!(ports(&container["Ports"])),
-            json!(names.join(",")),
-            json!(labels.join(",")),
-            json!(mounts.map(source).collect::<Vec<_>>().join(",")),
-            json!(volumes.to_string()),
-            json!(networks.join(",")),
-            json!(size),
-        ],
-    }
-}
-
-/// Returns ports as Docker shows them: `0.0.0.0:8080->80/tcp, 53/udp`.
-pub(crate) fn ports(ports: &Value) -> String {
-    let one = |port: &Value| {
-        let target = format!("{}/{}", port["PrivatePort"], text(port, "Type"));
-        match port["PublicPort"].as_u64().unwrap_or_default() {
-            0 => target,
-            published => {
-                let ip = text(port, "IP");
-                let ip = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
-                format!("{ip}:{published}->{target}")
-            }
-        }
-    };
-    ports.as_array().into_iter().flatten().map(one).collect::<Vec<_>>().join(", ")
+fn listing(containers: &[ContainerSummary], args: &Args, now: Timestamp) -> Listing {
+    let rows: Vec<_> = containers.iter().map(|one| ContainerRow::new(one, args.no_trunc, now)).collect();
+    container_row::columns(&rows, "CONTAINER ID", |at| human::time(&at.to_string()))
+        .field("Labels", |row| &row.labels)
+        .field("Mounts", |row| &row.mounts)
+        .field("LocalVolumes", |row| &row.local_volumes)
+        .field("Networks", |row| &row.networks)
+        .column("Size", if args.size { "SIZE" } else { "" }, |row| &row.size)
+        .finish()
 }
 
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn looks_as_dockers() {
         let container = json!({
-            "Id": "0a".repeat(32), "Names": ["/web"], "Image": "nginx:1", "Created": 60, "Status": "Up 2 minutes",
+            "Id": "0a".repeat(32), "Names": ["/web"], "Image": "nginx:1", "ImageID": "", "Created": 60, "Status": "Up 2 minutes",
             "Command": "nginx -g daemon off; -v", "State": "running", "Labels": {"a": "b"},
             "Ports": [{"IP": "0.0.0.0", "PrivatePort": 80, "PublicPort": 8080, "Type": "tcp"}, {"PrivatePort": 53, "Type": "udp"}],
-            "Mounts": [{"Type": "volume", "Name": "data"}], "NetworkSettings": {"Networks": {"front": {}}},
+            "Mounts": [{"Type": "volume", "Name": "data", "Destination": "/data", "RW": true}], "NetworkSettings": {"Networks": {"front": {}}},
             "SizeRw": 4096, "SizeRootFs": 2_430_000,
         });
-        let listing = Listing { columns: WITH_SIZE, rows: vec![row(&container, false, Timestamp(240_000))] };
+        let container = serde_json::from_value(container).unwrap();
+        let listing = listing(&[container], &Args { size: true, ..Args::default() }, Timestamp(240_000));
         expect![[r#"
             CONTAINER ID   IMAGE     COMMAND                  CREATED         STATUS         PORTS                          NAMES     SIZE
             0a0a0a0a0a0a   nginx:1   "nginx -g daemon off…"   3 minutes ago   Up 2 minutes   0.0.0.0:8080->80/tcp, 53/udp   web       4.1kB (virtual 2.43MB)

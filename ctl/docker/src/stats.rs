@@ -6,8 +6,10 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Listing, Row};
+use swarm_ctl_base::output::listing::Listing;
 use swarm_ctl_base::output::{self, human};
+use swarm_ctl_container::image_row::short_id;
+use swarm_gateway_model::summary::ContainerSummary;
 
 #[derive(Debug, clap::Args)]
 pub struct Flags {
@@ -34,18 +36,6 @@ pub struct Args {
     pub containers: Vec<String>,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "CONTAINER ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "CPUPerc", header: "CPU %" },
-    Column { field: "MemUsage", header: "MEM USAGE / LIMIT" },
-    Column { field: "MemPerc", header: "MEM %" },
-    Column { field: "NetIO", header: "NET I/O" },
-    Column { field: "BlockIO", header: "BLOCK I/O" },
-    Column { field: "PIDs", header: "PIDS" },
-    Column { field: "Container", header: "" },
-];
-
 pub async fn run(args: Args, api: &DockerApi) -> Outcome {
     let Args { flags, containers } = args;
     let is_live = !flags.no_stream && std::io::stdout().is_terminal() && flags.format.is_none();
@@ -63,9 +53,9 @@ pub async fn run(args: Args, api: &DockerApi) -> Outcome {
         };
         let mut rows = Vec::new();
         for (name, usage) in names.iter().zip(measured) {
-            rows.push(row(name, &usage?, flags.no_trunc));
+            rows.push(row(name, &usage?));
         }
-        let text = Listing { columns: COLUMNS, rows }.render(&format)?;
+        let text = listing(&rows, flags.no_trunc).render(&format)?;
         if is_live {
             output::replace_screen(&text)
         } else {
@@ -81,25 +71,56 @@ pub async fn run(args: Args, api: &DockerApi) -> Outcome {
 }
 
 async fn running(api: &DockerApi, all: bool) -> Outcome<Vec<String>> {
-    let listed = api.get(Route::new(&["containers", "json"]).when("all", all)).await?;
-    let ids = listed.as_array().into_iter().flatten().filter_map(|container| container["Id"].as_str());
-    Ok(ids.map(str::to_owned).collect())
+    let listed: Vec<ContainerSummary> =
+        api.list(Route::new(&["containers", "json"]).when("all", all)).await?;
+    Ok(listed.into_iter().map(|container| container.id).collect())
 }
 
 /// Returns the usage of a container; without numbers if it does not run and `all` is set.
 async fn measure(api: &DockerApi, name: &str, all: bool) -> Outcome<Value> {
-    let usage = api.get(Route::new(&["containers", name, "stats"]).with("stream", 0)).await;
+    let usage = api.get_raw(Route::new(&["containers", name, "stats"]).with("stream", 0)).await;
     match usage {
         Err(swarm_ctl_base::error::Failure::Daemon { status: 409, .. }) if all => {
-            let about = api.get(Route::new(&["containers", name, "json"])).await?;
+            let about = api.get_raw(Route::new(&["containers", name, "json"])).await?;
             Ok(json!({"id": about["Id"], "name": about["Name"]}))
         }
         other => other,
     }
 }
 
+/// The usage of a container.
+struct Row {
+    /// The name or id by which it was requested.
+    reference: String,
+    id: String,
+    name: String,
+    cpu_percent: f64,
+    memory: String,
+    memory_percent: f64,
+    network: String,
+    disk: String,
+    processes: u64,
+}
+
+fn listing(rows: &[Row], is_whole: bool) -> Listing {
+    Listing::of(rows)
+        .column("ID", "CONTAINER ID", |row| short_id(&row.id, is_whole))
+        .column("Name", "NAME", |row| &row.name)
+        .column("CPUPerc", "CPU %", |row| format!("{:.2}%", row.cpu_percent))
+        .column("MemUsage", "MEM USAGE / LIMIT", |row| &row.memory)
+        .column("MemPerc", "MEM %", |row| format!("{:.2}%", row.memory_percent))
+        .column("NetIO", "NET I/O", |row| &row.network)
+        .column("BlockIO", "BLOCK I/O", |row| &row.disk)
+        .column("PIDs", "PIDS", |row| row.processes.to_string())
+        .field(
+            "Container",
+            |row| if row.reference == row.id { short_id(&row.id, false) } else { &row.reference },
+        )
+        .finish()
+}
+
 #[allow(clippy::cast_precision_loss)] // for people
-fn row(name: &str, usage: &Value, is_whole: bool) -> Row {
+fn row(name: &str, usage: &Value) -> Row {
     let number = |place: &str| usage.pointer(place).and_then(Value::as_u64).unwrap_or_default();
     let grown = |field: &str| {
         number(&format!("/cpu_stats/{field}")).saturating_sub(number(&format!("/precpu_stats/{field}")))
@@ -120,18 +141,15 @@ fn row(name: &str, usage: &Value, is_whole: bool) -> Row {
     let id = usage["id"].as_str().unwrap_or_default();
     let pair = |a, b| format!("{} / {}", human::size(a), human::size(b));
     Row {
-        shown: None,
-        values: vec![
-            json!(if is_whole { id } else { id.get(..12).unwrap_or(id) }),
-            json!(usage["name"].as_str().unwrap_or_default().trim_start_matches('/')),
-            json!(format!("{cpu:.2}%")),
-            json!(format!("{} / {}", human::binary(memory), human::binary(limit))),
-            json!(format!("{share:.2}%")),
-            json!(pair(sum("rx_bytes"), sum("tx_bytes"))),
-            json!(pair(disk("read"), disk("write"))),
-            json!(number("/pids_stats/current").to_string()),
-            json!(if name == id { id.get(..12).unwrap_or(id) } else { name }),
-        ],
+        reference: name.to_owned(),
+        id: id.to_owned(),
+        name: usage["name"].as_str().unwrap_or_default().trim_start_matches('/').to_owned(),
+        cpu_percent: cpu,
+        memory: format!("{} / {}", human::binary(memory), human::binary(limit)),
+        memory_percent: share,
+        network: pair(sum("rx_bytes"), sum("tx_bytes")),
+        disk: pair(disk("read"), disk("write")),
+        processes: number("/pids_stats/current"),
     }
 }
 
@@ -148,7 +166,8 @@ mod tests {
             "memory_stats": {"usage": 1024, "limit": 4096}, "networks": {"eth0": {"rx_bytes": 1000, "tx_bytes": 2000}},
             "blkio_stats": {"io_service_bytes_recursive": [{"op": "read", "value": 3000}, {"op": "write", "value": 0}]},
         });
-        let shown: Vec<String> = row("web", &usage, false).values.iter().map(ToString::to_string).collect();
+        let object = listing(&[row("web", &usage)], false).objects().next().unwrap();
+        let shown: Vec<String> = object.as_object().unwrap().values().map(ToString::to_string).collect();
         let expected = [
             r#""ab""#,
             r#""web""#,

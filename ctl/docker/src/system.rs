@@ -7,9 +7,10 @@ use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::docker_api::{DockerApi, Route, empty, objects, request};
 use swarm_ctl_base::docker_name;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::template::Template;
 use swarm_ctl_base::output::{self, human};
+use swarm_gateway_model::summary::DiskUsage;
 use swarm_types::task::placement::go_architecture;
 use swarm_types::time::Timestamp;
 
@@ -134,7 +135,7 @@ const FIELDS: &[(&str, &str)] = &[
 ];
 
 pub async fn info(args: InfoArgs, api: &DockerApi) -> Outcome {
-    let info = api.get(Route::new(&["info"])).await?;
+    let info = api.get_raw(Route::new(&["info"])).await?;
     if formatted(&args.format, &info)? {
         return Ok(());
     }
@@ -162,7 +163,7 @@ pub async fn version(args: InfoArgs, api: &DockerApi) -> Outcome {
         "Version": version, "ApiVersion": API, "DefaultAPIVersion": API, "GitCommit": "", "GoVersion": "", "Os": "linux",
         "Arch": arch, "BuildTime": "", "Context": "default",
     });
-    let server = api.get(Route::new(&["version"])).await;
+    let server = api.get_raw(Route::new(&["version"])).await;
     if args.format.is_empty() {
         // Printed even if no daemon is reachable.
         output::text(&format!(
@@ -225,81 +226,74 @@ fn line(event: &Value) -> String {
     format!("{at} {} {} {}{all}", text("/Type"), text("/Action"), text("/Actor/ID"))
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Type", header: "TYPE" },
-    Column { field: "TotalCount", header: "TOTAL" },
-    Column { field: "Active", header: "ACTIVE" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Reclaimable", header: "RECLAIMABLE" },
-];
-
-const DETAILS: &[Column] = &[
-    Column { field: "Type", header: "TYPE" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Used", header: "IN USE" },
-];
-
 /// An object that takes disk space.
 struct Entry {
+    kind: &'static str,
     name: String,
     bytes: u64,
     is_used: bool,
 }
 
-/// Returns the objects of a kind in the answer.
-fn entries(usage: &Value, kind: &str) -> Vec<Entry> {
-    let entry = |object: &Value| {
-        let text = |place: &str| object.pointer(place).and_then(Value::as_str);
-        let number = |place: &str| object.pointer(place).and_then(Value::as_i64).unwrap_or_default();
-        let (name, bytes, is_used) = match kind {
-            "Images" => (text("/RepoTags/0").or(text("/Id")), number("/Size"), number("/Containers") > 0),
-            "Containers" => (text("/Names/0"), number("/SizeRw"), text("/State") == Some("running")),
-            "Volumes" => (text("/Name"), number("/UsageData/Size"), number("/UsageData/RefCount") > 0),
-            _ => (text("/ID"), number("/Size"), object["InUse"] == true),
-        };
-        let name = name.unwrap_or_default().trim_start_matches('/').to_owned();
-        Entry { name, bytes: u64::try_from(bytes).unwrap_or_default(), is_used }
-    };
-    usage[kind].as_array().into_iter().flatten().map(entry).collect()
+const KINDS: [&str; 4] = ["Images", "Containers", "Local Volumes", "Build Cache"];
+
+fn entries(usage: &DiskUsage) -> Vec<Entry> {
+    let [images, containers, volumes, cache] = KINDS;
+    let images = usage.images.iter().map(|image| Entry {
+        kind: images,
+        name: image.repo_tags.first().unwrap_or(&image.id).clone(),
+        bytes: image.size,
+        is_used: image.containers > 0,
+    });
+    let containers = usage.containers.iter().map(|container| Entry {
+        kind: containers,
+        name: container.name().to_owned(),
+        bytes: container.size_rw.and_then(|size| u64::try_from(size).ok()).unwrap_or_default(),
+        is_used: container.state == "running",
+    });
+    let volumes = usage.volumes.iter().map(|volume| Entry {
+        kind: volumes,
+        name: volume.name.clone(),
+        bytes: volume.size().unwrap_or_default(),
+        is_used: volume.usage_data.is_some_and(|usage| usage.ref_count > 0),
+    });
+    let cache = usage.build_cache.iter().map(|part| Entry {
+        kind: cache,
+        name: part.id.clone(),
+        bytes: part.size,
+        is_used: part.in_use,
+    });
+    images.chain(containers).chain(volumes).chain(cache).collect()
 }
 
 async fn df(args: DfArgs, api: &DockerApi) -> Outcome {
-    let usage = api.get(Route::new(&["system", "df"])).await?;
-    let kinds = [
-        ("Images", "Images"),
-        ("Containers", "Containers"),
-        ("Local Volumes", "Volumes"),
-        ("Build Cache", "BuildCache"),
-    ];
-    let mut rows = Vec::new();
-    for (name, field) in kinds {
-        let all = entries(&usage, field);
-        if args.verbose {
-            rows.extend(all.iter().map(|entry| {
-                let used = if entry.is_used { "yes" } else { "no" };
-                let values =
-                    vec![json!(name), json!(entry.name), json!(human::size(entry.bytes)), json!(used)];
-                Row { shown: None, values }
-            }));
-            continue;
-        }
-        let total: u64 = all.iter().map(|entry| entry.bytes).sum();
-        let free: u64 = all.iter().filter(|entry| !entry.is_used).map(|entry| entry.bytes).sum();
-        let share = (free * 100).checked_div(total).map(|share| format!(" ({share}%)")).unwrap_or_default();
-        let values = vec![
-            json!(name),
-            json!(all.len().to_string()),
-            json!(all.iter().filter(|entry| entry.is_used).count().to_string()),
-            json!(human::total(total)),
-            json!(human::total(free) + &share),
-        ];
-        rows.push(Row { shown: None, values });
-    }
-    let columns = if args.verbose { DETAILS } else { COLUMNS };
-    let format = Format { format: args.format, quiet: false };
-    output::text(&Listing { columns, rows }.render(&format)?);
-    Ok(())
+    let all = entries(&api.get(Route::new(&["system", "df"])).await?);
+    let listing = if args.verbose { details(&all) } else { totals(&all) };
+    Ok(listing.print(&Format { format: args.format, quiet: false })?)
+}
+
+fn details(all: &[Entry]) -> Listing {
+    Listing::of(all)
+        .column("Type", "TYPE", |entry| entry.kind)
+        .column("Name", "NAME", |entry| &entry.name)
+        .column("Size", "SIZE", |entry| human::size(entry.bytes))
+        .column("Used", "IN USE", |entry| if entry.is_used { "yes" } else { "no" })
+        .finish()
+}
+
+fn totals(all: &[Entry]) -> Listing {
+    let of = |kind: &'static str| all.iter().filter(move |entry| entry.kind == kind);
+    let total = |kind| of(kind).map(|entry| entry.bytes).sum::<u64>();
+    Listing::of(&KINDS)
+        .column("Type", "TYPE", |kind| kind)
+        .column("TotalCount", "TOTAL", |kind| of(kind).count().to_string())
+        .column("Active", "ACTIVE", |kind| of(kind).filter(|entry| entry.is_used).count().to_string())
+        .column("Size", "SIZE", |kind| human::total(total(kind)))
+        .column("Reclaimable", "RECLAIMABLE", |kind| {
+            let free: u64 = of(kind).filter(|entry| !entry.is_used).map(|entry| entry.bytes).sum();
+            let share = (free * 100).checked_div(total(kind)).map(|share| format!(" ({share}%)"));
+            human::total(free) + &share.unwrap_or_default()
+        })
+        .finish()
 }
 
 pub async fn prune(args: PruneArgs, api: &DockerApi) -> Outcome {

@@ -7,9 +7,10 @@ use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_flags::label;
 use swarm_ctl_flags::standalone::{pairs, set};
+use swarm_gateway_model::summary::{VolumeList, VolumeSummary};
 
 use super::state::{deleted, reclaimed};
 
@@ -126,19 +127,6 @@ pub struct PruneArgs {
     force: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Driver", header: "DRIVER" },
-    Column { field: "Name", header: "VOLUME NAME" },
-    Column { field: "Mountpoint", header: "" },
-    Column { field: "Scope", header: "" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Availability", header: "" },
-    Column { field: "Group", header: "" },
-    Column { field: "Links", header: "" },
-    Column { field: "Size", header: "" },
-    Column { field: "Status", header: "" },
-];
-
 /// Value of the fields that Docker has for volumes of storage plugins, or only in `system df`.
 const NOT_KNOWN: &str = "N/A";
 
@@ -148,7 +136,7 @@ pub async fn run(command: VolumeCommand, api: &DockerApi) -> Outcome {
         VolumeCommand::Inspect { flags, volumes } => {
             let mut found = Found::new("volume");
             for name in &volumes {
-                if let Some(object) = found.note(name, api.get(Route::new(&["volumes", name])).await)? {
+                if let Some(object) = found.note(name, api.get_raw(Route::new(&["volumes", name])).await)? {
                     found.object(object);
                 }
             }
@@ -157,7 +145,7 @@ pub async fn run(command: VolumeCommand, api: &DockerApi) -> Outcome {
         VolumeCommand::Ls(args) => ls(args, api).await,
         VolumeCommand::Prune(args) => prune(args, api).await,
         VolumeCommand::Update { volume, .. } => {
-            api.get(Route::new(&["volumes", &volume])).await?;
+            api.get_raw(Route::new(&["volumes", &volume])).await?;
             Err(Failure::Refused("can only update cluster volumes".into()))
         }
         VolumeCommand::Rm { force, volumes } => {
@@ -189,29 +177,32 @@ async fn create(args: CreateArgs, api: &DockerApi) -> Outcome {
 }
 
 async fn ls(args: LsArgs, api: &DockerApi) -> Outcome {
-    let listed = api.get(Route::new(&["volumes"]).filtered(&args.filter)?).await?;
-    let volumes = listed["Volumes"].as_array().into_iter().flatten();
-    print(volumes.filter(|volume| !args.cluster || !volume["ClusterVolume"].is_null()), args.format)
+    let listed: VolumeList = api.get(Route::new(&["volumes"]).filtered(&args.filter)?).await?;
+    print(
+        listed.volumes.iter().filter(|volume| !args.cluster || volume.cluster_volume.is_some()),
+        args.format,
+    )
 }
 
 /// Prints volumes as the API lists them.
-pub fn print<'a>(volumes: impl Iterator<Item = &'a Value>, format: Format) -> Outcome {
-    let row = |volume: &Value| {
-        let labels = volume["Labels"].as_object().into_iter().flatten();
-        let labels: Vec<String> =
-            labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
-        let mut values =
-            ["Driver", "Name", "Mountpoint", "Scope"].map(|field| volume[field].clone()).to_vec();
-        values.push(json!(labels.join(",")));
-        values.resize(COLUMNS.len(), json!(NOT_KNOWN));
-        Row { shown: None, values }
-    };
+pub fn print<'a>(volumes: impl Iterator<Item = &'a VolumeSummary>, format: Format) -> Outcome {
     // `--quiet` prints names: volumes have no id.
     let format = match format.quiet {
         true => Format { format: Some("{{.Name}}".into()), quiet: false },
         false => format,
     };
-    output::text(&Listing { columns: COLUMNS, rows: volumes.map(row).collect() }.render(&format)?);
+    Listing::of(volumes)
+        .column("Driver", "DRIVER", |volume| &volume.driver)
+        .column("Name", "VOLUME NAME", |volume| &volume.name)
+        .field("Mountpoint", |volume| &volume.mountpoint)
+        .field("Scope", |volume| &volume.scope)
+        .field("Labels", |volume| volume.labels.as_ref().map(output::human::labels).unwrap_or_default())
+        .field("Availability", |_| NOT_KNOWN)
+        .field("Group", |_| NOT_KNOWN)
+        .field("Links", |_| NOT_KNOWN)
+        .field("Size", |_| NOT_KNOWN)
+        .field("Status", |_| NOT_KNOWN)
+        .print(&format)?;
     Ok(())
 }
 

@@ -8,13 +8,12 @@ use std::os::unix::net::UnixStream;
 
 use clap::Subcommand;
 use futures::future::join_all;
-use serde_json::json;
 use swarm_ctl_admin::info;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_cluster::events;
 use swarm_ctl_container::image_node::{Nodes, chosen};
@@ -46,14 +45,6 @@ pub(crate) struct Args {
     #[command(flatten)]
     nodes: Nodes,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Type", header: "TYPE" },
-    Column { field: "TotalCount", header: "TOTAL" },
-    Column { field: "Active", header: "ACTIVE" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Reclaimable", header: "RECLAIMABLE" },
-];
 
 pub(crate) async fn run(command: SystemCommand, globals: &Globals) -> Outcome {
     let args = match command {
@@ -122,15 +113,16 @@ fn add(sum: &mut DiskUsage, more: DiskUsage) {
 
 fn listing(sums: &[DiskUsage; 4]) -> Listing {
     let names = ["Images", "Containers", "Local Volumes", "Build Cache"];
-    let row = |(name, usage): (&str, &DiskUsage)| {
-        let share = (usage.reclaimable_bytes * 100).checked_div(usage.size_bytes).unwrap_or(0);
-        let reclaimable = format!("{} ({share}%)", human::size(usage.reclaimable_bytes));
-        let size = human::size(usage.size_bytes);
-        let values =
-            vec![json!(name), json!(usage.total), json!(usage.active), json!(size), json!(reclaimable)];
-        Row { shown: None, values }
-    };
-    Listing { columns: COLUMNS, rows: names.into_iter().zip(sums).map(row).collect() }
+    Listing::of(&Vec::from_iter(names.into_iter().zip(sums)))
+        .column("Type", "TYPE", |(name, _)| name)
+        .column("TotalCount", "TOTAL", |(_, usage)| usage.total)
+        .column("Active", "ACTIVE", |(_, usage)| usage.active)
+        .column("Size", "SIZE", |(_, usage)| human::size(usage.size_bytes))
+        .column("Reclaimable", "RECLAIMABLE", |(_, usage)| {
+            let share = (usage.reclaimable_bytes * 100).checked_div(usage.size_bytes).unwrap_or(0);
+            format!("{} ({share}%)", human::size(usage.reclaimable_bytes))
+        })
+        .finish()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer};
 
 pub use container::{ContainerSummary, HostConfig, MountPoint, NetworkSettings, PortSummary};
 pub use disk_usage::{BuildCache, DiskUsage};
-pub use image::ImageSummary;
+pub use image::{HistoryStep, ImageSummary, SearchResult};
 pub use network::{ConfigFrom, Ipam, IpamConfig, NetworkSummary};
 pub use volume::{UsageData, VolumeList, VolumeSummary};
 

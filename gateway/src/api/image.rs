@@ -6,7 +6,7 @@ use swarm_gateway_model::filter::image::{self, ImageFilter};
 use swarm_gateway_model::image::{Known, inspect as shown, parent};
 use swarm_gateway_model::image_reference::is_named;
 use swarm_gateway_model::platform;
-use swarm_gateway_model::summary::ImageSummary;
+use swarm_gateway_model::summary::{HistoryStep, ImageSummary};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::time::Timestamp;
@@ -74,22 +74,27 @@ pub(crate) async fn history(daemon: &Daemon, call: &Call, name: &str) -> Outcome
     let image = sent(found.image)?;
     let mut sizes = found.layers.iter().map(|layer| layer.size_bytes);
     let steps = config["history"].as_array().into_iter().flatten();
-    let mut steps: Vec<Value> = steps
+    let mut steps: Vec<HistoryStep> = steps
         .map(|step| {
             let has_layer = step["empty_layer"] != Value::Bool(true);
             let size = if has_layer { sizes.next().unwrap_or_default() } else { 0 };
-            json!({
-                "Id": "<missing>", "Created": seconds_of(step["created"].as_str().unwrap_or_default()),
-                "CreatedBy": step["created_by"].as_str().unwrap_or_default(), "Tags": null, "Size": size,
-                "Comment": step["comment"].as_str().unwrap_or_default(),
-            })
+            let text = |field: &str| step[field].as_str().unwrap_or_default();
+            HistoryStep {
+                id: "<missing>".into(),
+                created: seconds_of(text("created")).cast_signed(),
+                created_by: text("created_by").to_owned(),
+                tags: None,
+                size,
+                comment: text("comment").to_owned(),
+            }
         })
         .collect();
     steps.reverse();
     if let Some(last) = steps.first_mut() {
-        (last["Id"], last["Tags"]) = (image.id.into(), image.tags.into());
+        last.id = image.id;
+        last.tags = Some(image.tags);
     }
-    Ok(reply::json(&steps.into()))
+    Ok(reply::typed(&steps))
 }
 
 /// Converts an RFC 3339 time to seconds since 1970. Returns 0 for any other text.

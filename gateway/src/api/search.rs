@@ -1,7 +1,7 @@
 //! `docker search`: finds images in a registry.
 
-use serde_json::{Value, json};
 use swarm_gateway_model::filter::Filters;
+use swarm_gateway_model::summary::SearchResult;
 use swarm_proto::v1;
 
 use crate::call::Call;
@@ -31,13 +31,14 @@ pub(crate) async fn search(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let auth = super::registry::auth(call)?;
     let request = v1::SearchImagesRequest { term: term.to_owned(), limit, auth };
     let found = daemon.own_node().search_images(request).await?.into_inner().images;
-    let shown = |image: &v1::SearchedImage| {
-        json!({
-            "name": image.name, "description": image.description, "star_count": image.stars,
-            "is_official": image.official, "is_automated": false,
-        })
+    let shown = |image: v1::SearchedImage| SearchResult {
+        name: image.name,
+        description: image.description,
+        star_count: image.stars,
+        is_official: image.official,
+        is_automated: false,
     };
-    Ok(reply::json(&found.iter().filter(|image| filter.fits(image)).map(shown).collect::<Value>()))
+    Ok(reply::typed(&Vec::from_iter(found.into_iter().filter(|image| filter.fits(image)).map(shown))))
 }
 
 struct SearchFilter {

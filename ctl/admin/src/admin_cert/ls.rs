@@ -1,25 +1,14 @@
 //! `swarmctl admin-cert --ls`: lists the valid certificates of admins.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::{level, system};
 use swarm_gateway_model::filter::Filters;
 use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
 use swarm_types::time::Timestamp;
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Client", header: "CLIENT" },
-    Column { field: "Expires", header: "EXPIRES" },
-    Column { field: "LastUsed", header: "LAST USED" },
-    Column { field: "Rights", header: "RIGHTS" },
-    Column { field: "Issued", header: "" },
-    Column { field: "Renewed", header: "" },
-    Column { field: "Serial", header: "" },
-];
 pub const FILTERS: &[&str] = &["client", "name"];
 const CLIENTS: &[&str] = &["swarmctl", "docker"];
 
@@ -51,27 +40,26 @@ fn listing(
     };
     let mut all: Vec<_> = all.into_iter().filter(|(_, one)| fits(one)).collect();
     all.sort_by(|(_, a), (_, b)| (&a.name, a.expires_ms).cmp(&(&b.name, b.expires_ms)));
-    let row = |(serial, one): (String, AdminCertificate)| {
-        let (used, time) = (Timestamp(one.used_ms), |ms| Timestamp(ms).to_string());
-        let (last, shown) = match used.is_zero() {
-            true => (String::new(), "never".to_owned()),
-            false => (used.to_string(), human::ago(used, now)),
-        };
-        let is_renewed = !one.is_temporary && !one.is_for_docker;
-        let rights = if one.rights.is_empty() { "admin" } else { one.rights.as_str() };
-        let values = vec![
-            json!(one.name),
-            json!(client(&one)),
-            json!(time(one.expires_ms)),
-            json!(last),
-            json!(rights),
-            json!(time(one.issued_ms)),
-            json!(is_renewed),
-            json!(serial),
-        ];
-        Row { values, shown: Some((3, shown)) }
-    };
-    Listing { columns: COLUMNS, rows: all.into_iter().map(row).collect() }
+    let time = |ms| Timestamp(ms).to_string();
+    Listing::of(&all)
+        .column("Name", "NAME", |(_, one)| &one.name)
+        .column("Client", "CLIENT", |(_, one)| client(one))
+        .column("Expires", "EXPIRES", |(_, one)| time(one.expires_ms))
+        .column(
+            "LastUsed",
+            "LAST USED",
+            |(_, one)| if one.used_ms == 0 { String::new() } else { time(one.used_ms) },
+        )
+        .shown_as(
+            |(_, one)| {
+                if one.used_ms == 0 { "never".into() } else { human::ago(Timestamp(one.used_ms), now) }
+            },
+        )
+        .column("Rights", "RIGHTS", |(_, one)| if one.rights.is_empty() { "admin" } else { &one.rights })
+        .field("Issued", |(_, one)| time(one.issued_ms))
+        .field("Renewed", |(_, one)| !one.is_temporary && !one.is_for_docker)
+        .field("Serial", |(serial, _)| serial)
+        .finish()
 }
 
 #[cfg(test)]

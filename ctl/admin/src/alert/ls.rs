@@ -1,9 +1,8 @@
 //! `swarmctl alert ls`: lists what is wrong now.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{self, ListAlertsRequest};
@@ -17,14 +16,6 @@ pub struct Args {
     #[command(flatten)]
     format: Format,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Alert", header: "ALERT" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Since", header: "SINCE" },
-    Column { field: "Silent", header: "SILENT" },
-    Column { field: "Text", header: "TEXT" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let answer = client.control().list_alerts(ListAlertsRequest::default()).await?.into_inner();
@@ -59,21 +50,17 @@ fn silences(alerts: &Alerts, now: Timestamp) -> Vec<String> {
 }
 
 fn listing(alerts: &Alerts, now: Timestamp) -> Listing {
-    let rows = alerts.all.iter().map(|(key, alert)| {
-        let words = [alert.name.as_str(), key.kind.as_str()];
-        let is_silent = words.iter().any(|word| alerts.silences.get(*word).is_some_and(|end| *end > now));
-        let since = human::ago(alert.since, now);
-        let silent = if is_silent { "yes" } else { "" };
-        let values = vec![
-            json!(key.kind.as_str()),
-            json!(alert.name),
-            json!(alert.since.to_string()),
-            json!(silent),
-            json!(alert.text),
-        ];
-        Row { values, shown: Some((2, since)) }
-    });
-    Listing { columns: COLUMNS, rows: rows.collect() }
+    let is_silent = |word: &str| alerts.silences.get(word).is_some_and(|end| *end > now);
+    Listing::of(&Vec::from_iter(&alerts.all))
+        .column("Alert", "ALERT", |(key, _)| key.kind.as_str())
+        .column("Name", "NAME", |(_, alert)| &alert.name)
+        .column("Since", "SINCE", |(_, alert)| alert.since.to_string())
+        .shown_as(|(_, alert)| human::ago(alert.since, now))
+        .column("Silent", "SILENT", |(key, alert)| {
+            if is_silent(&alert.name) || is_silent(key.kind.as_str()) { "yes" } else { "" }
+        })
+        .column("Text", "TEXT", |(_, alert)| &alert.text)
+        .finish()
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! `swarmctl alert send-to` and `alert receivers`: where messages about alerts go.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_proto::v1::{AlertReceiver, Alerts, ChangeAlertsRequest, ListAlertsRequest};
 use swarm_types::alert::MessageFormat;
 
@@ -102,21 +101,14 @@ async fn receivers(client: &Client) -> Outcome<Vec<AlertReceiver>> {
     Ok(alerts(client).await?.receivers)
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Format", header: "FORMAT" },
-    Column { field: "Address", header: "ADDRESS" },
-    Column { field: "Problem", header: "PROBLEM" },
-];
-
 pub(super) async fn list(args: ListArgs, client: &Client) -> Outcome {
     let Alerts { receivers, troubles, .. } = alerts(client).await?;
-    let row = |one: AlertReceiver| {
-        let problem = troubles.get(&one.name).map_or("", |trouble| &trouble.text);
-        Row { values: vec![json!(one.name), json!(one.format), json!(one.url), json!(problem)], shown: None }
-    };
-    let listing = Listing { columns: COLUMNS, rows: receivers.into_iter().map(row).collect() };
-    output::text(&listing.render(&args.format)?);
+    Listing::of(&receivers)
+        .column("Name", "NAME", |one| &one.name)
+        .column("Format", "FORMAT", |one| &one.format)
+        .column("Address", "ADDRESS", |one| &one.url)
+        .column("Problem", "PROBLEM", |one| troubles.get(&one.name).map_or("", |trouble| &trouble.text))
+        .print(&args.format)?;
     Ok(())
 }
 

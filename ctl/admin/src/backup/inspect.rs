@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use serde_json::json;
 use swarm_backup::About;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_types::time::Timestamp;
@@ -37,11 +36,6 @@ pub struct CheckArgs {
     file: PathBuf,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Kind", header: "KIND" },
-    Column { field: "Number", header: "NUMBER" },
-    Column { field: "Names", header: "NAMES" },
-];
 /// Longest list of names in the table, in characters.
 const WIDTH: usize = 80;
 
@@ -85,13 +79,18 @@ fn heading(about: &About, now: Timestamp) -> String {
 }
 
 fn listing(contents: &Contents) -> Listing {
-    let row = |kind: &&str| {
-        let names = contents.names(kind);
+    let kinds: Vec<_> = KINDS.iter().map(|kind| (*kind, contents.names(kind))).collect();
+    Listing::of(&kinds)
+        .column("Kind", "KIND", |(kind, _)| kind)
+        .column("Number", "NUMBER", |(_, names)| names.len())
+        .column("Names", "NAMES", |(_, names)| names)
         // Ids of tasks are of no use here.
-        let text = if *kind == "tasks" { String::new() } else { human::cut(&names.join(", "), WIDTH) };
-        Row { shown: Some((2, text)), values: vec![json!(kind), json!(names.len()), json!(names)] }
-    };
-    Listing { columns: COLUMNS, rows: KINDS.iter().map(row).collect() }
+        .shown_as(
+            |(kind, names)| {
+                if *kind == "tasks" { String::new() } else { human::cut(&names.join(", "), WIDTH) }
+            },
+        )
+        .finish()
 }
 
 #[cfg(test)]

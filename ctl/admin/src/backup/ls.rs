@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{GetBackupTargetRequest, ListBackupsRequest, ListVolumeBackupsRequest, OwnBackup};
@@ -34,13 +33,6 @@ pub struct Args {
 
 /// Time for the place to answer.
 const PATIENCE: Duration = Duration::from_secs(20);
-const COLUMNS: &[Column] = &[
-    Column { field: "File", header: "FILE" },
-    Column { field: "Cluster", header: "CLUSTER" },
-    Column { field: "Made", header: "MADE" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "MadeAt", header: "" },
-];
 
 pub(crate) async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
@@ -73,16 +65,11 @@ pub(crate) async fn copies(client: &Client) -> Result<Vec<OwnBackup>, String> {
 }
 
 fn listing(backups: &[OwnBackup], now: Timestamp) -> Listing {
-    let row = |backup: &OwnBackup| {
-        let made_at = Timestamp(backup.made_at_ms);
-        let values = vec![
-            json!(backup.path),
-            json!(backup.cluster_id),
-            json!(format!("{} ago", human::duration(now.since(made_at)))),
-            json!(human::size(backup.size_bytes)),
-            json!(made_at.to_string()),
-        ];
-        Row { shown: None, values }
-    };
-    Listing { columns: COLUMNS, rows: backups.iter().map(row).collect() }
+    Listing::of(backups)
+        .column("File", "FILE", |backup| &backup.path)
+        .column("Cluster", "CLUSTER", |backup| &backup.cluster_id)
+        .column("Made", "MADE", |backup| human::ago(Timestamp(backup.made_at_ms), now))
+        .column("Size", "SIZE", |backup| human::size(backup.size_bytes))
+        .field("MadeAt", |backup| Timestamp(backup.made_at_ms).to_string())
+        .finish()
 }

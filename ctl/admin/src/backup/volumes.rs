@@ -1,28 +1,13 @@
 //! `swarmctl backup ls --volumes`: lists the backups of volumes.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{ListVolumeBackupsRequest, VolumeBackup};
 use swarm_types::time::Timestamp;
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Volume", header: "VOLUME" },
-    Column { field: "Cluster", header: "CLUSTER" },
-    Column { field: "When", header: "WHEN" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "NewData", header: "NEW DATA" },
-    Column { field: "HowTaken", header: "HOW TAKEN" },
-    Column { field: "LastTest", header: "LAST TEST" },
-    Column { field: "Node", header: "" },
-    Column { field: "TakenAt", header: "" },
-    Column { field: "Files", header: "" },
-    Column { field: "ClusterID", header: "" },
-];
 /// Length of the ids, as restic prints them.
 const SHORT: usize = 8;
 
@@ -48,25 +33,23 @@ fn listing(backups: &[VolumeBackup], volumes: &[String], now: Timestamp) -> List
         0 => "never".to_owned(),
         at => format!("{} ago", human::duration(now.since(Timestamp(at)))),
     };
-    let row = |backup: &VolumeBackup| {
-        let values = vec![
-            json!(backup.snapshot_id.chars().take(SHORT).collect::<String>()),
-            json!(backup.volume),
-            json!(cluster(backup)),
-            json!(ago(backup.taken_at_ms)),
-            json!(human::size(backup.size_bytes)),
-            json!(human::size(backup.added_bytes)),
-            json!(if backup.prepared { format!("dumped, {}", backup.method) } else { backup.method.clone() }),
-            json!(ago(backup.tested_at_ms)),
-            json!(backup.hostname),
-            json!(Timestamp(backup.taken_at_ms).to_string()),
-            json!(backup.files),
-            json!(backup.cluster_id),
-        ];
-        Row { shown: None, values }
-    };
     let is_listed = |backup: &&VolumeBackup| volumes.is_empty() || volumes.contains(&backup.volume);
-    Listing { columns: COLUMNS, rows: backups.iter().filter(is_listed).map(row).collect() }
+    Listing::of(backups.iter().filter(is_listed))
+        .column("ID", "ID", |backup| backup.snapshot_id.chars().take(SHORT).collect::<String>())
+        .column("Volume", "VOLUME", |backup| &backup.volume)
+        .column("Cluster", "CLUSTER", cluster)
+        .column("When", "WHEN", |backup| ago(backup.taken_at_ms))
+        .column("Size", "SIZE", |backup| human::size(backup.size_bytes))
+        .column("NewData", "NEW DATA", |backup| human::size(backup.added_bytes))
+        .column("HowTaken", "HOW TAKEN", |backup| {
+            if backup.prepared { format!("dumped, {}", backup.method) } else { backup.method.clone() }
+        })
+        .column("LastTest", "LAST TEST", |backup| ago(backup.tested_at_ms))
+        .field("Node", |backup| &backup.hostname)
+        .field("TakenAt", |backup| Timestamp(backup.taken_at_ms).to_string())
+        .field("Files", |backup| backup.files)
+        .field("ClusterID", |backup| &backup.cluster_id)
+        .finish()
 }
 
 #[cfg(test)]

@@ -6,11 +6,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use serde_json::json;
 use swarm_ctl_base::endpoint::{Context, Contexts, Globals, local_cluster};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::inspect::{Found, InspectFlags};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::{client, endpoint, output, text_file};
 use swarm_identity::credentials::Credentials;
 use swarm_sys::error::chain;
@@ -96,27 +95,6 @@ pub struct Changes {
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     docker: Vec<String>,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Endpoint", header: "ENDPOINT" },
-    Column { field: "Hosts", header: "HOSTS" },
-    Column { field: "Current", header: "" },
-    Column { field: "Description", header: "" },
-    Column { field: "DockerEndpoint", header: "" },
-    Column { field: "Error", header: "" },
-];
-
-/// The same fields with the headers of Docker, for a program that is called as `docker`.
-const DOCKERS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Endpoint", header: "" },
-    Column { field: "Hosts", header: "" },
-    Column { field: "Current", header: "" },
-    Column { field: "Description", header: "DESCRIPTION" },
-    Column { field: "DockerEndpoint", header: "DOCKER ENDPOINT" },
-    Column { field: "Error", header: "ERROR" },
-];
 
 pub fn run(command: ContextCommand, globals: &Globals) -> Outcome {
     let contexts = Contexts::open()?;
@@ -287,24 +265,23 @@ fn listing(contexts: &Contexts, globals: &Globals) -> Outcome<Listing> {
         let endpoint = default_endpoint(globals);
         all.insert(0, Context { name: "default".into(), endpoint, ..Context::default() });
     }
-    let row = |context: &Context| {
-        let is_current = current.split('@').next() == Some(&context.name);
-        let hosts: Vec<_> = context.hosts.keys().map(String::as_str).collect();
-        Row {
-            values: vec![
-                json!(context.name),
-                json!(context.endpoint),
-                json!(hosts.join(" ")),
-                json!(is_current),
-                json!(context.description),
-                json!(context.endpoint.split(',').next()),
-                json!(""),
-            ],
-            shown: is_current.then(|| (0, format!("{} *", context.name))),
-        }
-    };
-    let columns = if globals.docker.is_some() { DOCKERS } else { COLUMNS };
-    Ok(Listing { columns, rows: all.iter().map(row).collect() })
+    let is_current = |context: &Context| current.split('@').next() == Some(&context.name);
+    // Under the name `docker`, the table has Docker's columns.
+    let is_docker = globals.docker.is_some();
+    let own = |header| if is_docker { "" } else { header };
+    let dockers = |header| if is_docker { header } else { "" };
+    Ok(Listing::of(&all)
+        .column("Name", "NAME", |context| &context.name)
+        .shown_as(|context| context.name.clone() + if is_current(context) { " *" } else { "" })
+        .column("Endpoint", own("ENDPOINT"), |context| &context.endpoint)
+        .column("Hosts", own("HOSTS"), |context| {
+            Vec::from_iter(context.hosts.keys().map(String::as_str)).join(" ")
+        })
+        .field("Current", is_current)
+        .column("Description", dockers("DESCRIPTION"), |context| &context.description)
+        .column("DockerEndpoint", dockers("DOCKER ENDPOINT"), |context| context.endpoint.split(',').next())
+        .column("Error", dockers("ERROR"), |_| "")
+        .finish())
 }
 
 fn inspect(contexts: &Contexts, flags: &InspectFlags, names: Vec<String>, globals: &Globals) -> Outcome {

@@ -1,21 +1,15 @@
-//! The parts of Docker's answers that a move depends on.
+//! The parts of Docker's answers that a move depends on, besides the lists in `swarm_gateway_model::summary`.
 //!
 //! A field has a default only where Docker omits an empty value. Any other missing field is an error, so that a change of the API
 //! cannot read as "no volumes".
 
-use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use serde::de::{DeserializeOwned, Error, IgnoredAny};
+use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use swarm_stack::NAMESPACE_LABEL;
+use swarm_gateway_model::summary::nullable;
 use swarm_types::meta::Labels;
-
-/// Reads a field that must be present, and is null if it is empty.
-fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
-}
 
 /// An object with its whole JSON, which goes back to Docker or to the code of the Docker API.
 #[derive(Debug, Clone)]
@@ -285,99 +279,6 @@ impl Info {
     /// True if the users of containers have other IDs on the host.
     pub fn remaps_users(&self) -> bool {
         self.security_options.iter().any(|option| ["name=userns", "name=rootless"].contains(&option.as_str()))
-    }
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Container {
-    #[serde(deserialize_with = "nullable")]
-    pub names: Vec<String>,
-    #[serde(rename = "ImageID")]
-    pub image: String,
-    #[serde(deserialize_with = "nullable")]
-    pub labels: Labels,
-    #[serde(deserialize_with = "nullable")]
-    pub mounts: Vec<Mount>,
-    #[serde(deserialize_with = "nullable")]
-    pub network_settings: NetworkSettings,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct NetworkSettings {
-    /// By name.
-    #[serde(deserialize_with = "nullable")]
-    pub networks: BTreeMap<String, IgnoredAny>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Mount {
-    /// Empty unless it is a volume.
-    #[serde(default)]
-    pub name: String,
-    /// Path on the host.
-    #[serde(default)]
-    pub source: String,
-    pub destination: String,
-    #[serde(rename = "RW")]
-    pub is_writable: bool,
-}
-
-impl Container {
-    pub fn name(&self) -> &str {
-        self.names.first().map_or("", |name| name.trim_start_matches('/'))
-    }
-
-    /// Returns the ID of its service; none for a standalone container.
-    pub fn service(&self) -> Option<&str> {
-        self.labels.get("com.docker.swarm.service.id").map(String::as_str)
-    }
-
-    /// Returns the name under which its service is adopted.
-    pub(crate) fn stack(&self) -> Option<&String> {
-        let service = self.labels.get("com.docker.swarm.service.name")?;
-        Some(self.labels.get(NAMESPACE_LABEL).unwrap_or(service))
-    }
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Volumes {
-    #[serde(deserialize_with = "nullable")]
-    pub(crate) volumes: Vec<Volume>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Volume {
-    pub name: String,
-    pub driver: String,
-    pub mountpoint: String,
-    #[serde(deserialize_with = "nullable")]
-    pub labels: Labels,
-    #[serde(deserialize_with = "nullable")]
-    pub options: Labels,
-    pub usage_data: Option<Usage>,
-}
-
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Usage {
-    /// Negative if it is not known.
-    size: i64,
-}
-
-impl Volume {
-    /// True if its data is in Docker's own directory.
-    pub fn is_plain(&self) -> bool {
-        self.driver == "local" && self.options.is_empty()
-    }
-
-    /// Returns the total length of its files; none if Docker has not measured it.
-    pub fn size(&self) -> Option<u64> {
-        u64::try_from(self.usage_data?.size).ok()
     }
 }
 

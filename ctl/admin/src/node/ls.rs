@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::level;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::node::{LIST, NodeFilter};
@@ -24,18 +23,6 @@ pub struct Args {
     format: Format,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Hostname", header: "HOSTNAME" },
-    Column { field: "Status", header: "STATUS" },
-    Column { field: "Availability", header: "AVAILABILITY" },
-    Column { field: "ManagerStatus", header: "MANAGER STATUS" },
-    Column { field: "EngineVersion", header: "ENGINE VERSION" },
-    Column { field: "EngineBuild", header: "BUILD" },
-    Column { field: "Self", header: "" },
-    Column { field: "TLSStatus", header: "" },
-];
-
 type Entry = (Node, Option<ManagerStatus>);
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
@@ -52,25 +39,11 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if backup::is_key_unseen(&cluster, &nodes) {
         warnings.push(backup::UNSEEN_KEY.into());
     }
-    let mut listing = listing(nodes, &filter, own.as_deref());
-    if args.format.format.as_deref().is_some_and(|format| format.contains("TLSStatus")) {
-        mark_old_certificates(&mut listing, cluster.next_root);
-    }
-    output::text(&listing.render(&args.format)?);
+    let shows_rotation = args.format.format.as_deref().is_some_and(|format| format.contains("TLSStatus"));
+    let next_root = cluster.next_root.filter(|_| shows_rotation);
+    listing(nodes, &filter, own.as_deref(), next_root.as_ref()).print(&args.format)?;
     output::warnings(&warnings);
     Ok(())
-}
-
-/// Marks the nodes that do not trust the next certificate authority yet, while the authority changes.
-fn mark_old_certificates(listing: &mut Listing, next: Option<NextRoot>) {
-    let Some(next) = next else { return };
-    for row in &mut listing.rows {
-        if let [id, .., status] = row.values.as_mut_slice()
-            && !next.trusted_by.iter().any(|node| *id == json!(node))
-        {
-            *status = json!("Needs Rotation");
-        }
-    }
 }
 
 /// Returns warnings about host names shared by several ready nodes. Other nodes do not count, because a reinstalled
@@ -89,34 +62,43 @@ fn shared_names(nodes: &[Entry]) -> Vec<String> {
     shared.map(words).collect()
 }
 
-fn listing(mut nodes: Vec<Entry>, filter: &NodeFilter, own: Option<&str>) -> Listing {
+fn listing(
+    mut nodes: Vec<Entry>,
+    filter: &NodeFilter,
+    own: Option<&str>,
+    next_root: Option<&NextRoot>,
+) -> Listing {
     nodes.retain(|(node, _)| filter.fits(node));
     nodes.sort_by(|(a, _), (b, _)| a.description.hostname.cmp(&b.description.hostname).then(a.id.cmp(&b.id)));
-    let rows = nodes.iter().map(|(node, manager)| row(node, manager.as_ref(), own)).collect();
-    Listing { columns: COLUMNS, rows }
+    let is_self = |node: &Node| own == Some(node.id.as_str());
+    Listing::of(&nodes)
+        .column("ID", "ID", |(node, _)| node.id.as_str())
+        .shown_as(|(node, _)| node.id.to_string() + if is_self(node) { " *" } else { "" })
+        .column("Hostname", "HOSTNAME", |(node, _)| &node.description.hostname)
+        .column("Status", "STATUS", |(node, _)| human::capital(node.status.state.as_str()))
+        .column("Availability", "AVAILABILITY", |(node, _)| human::capital(node.spec.availability.as_str()))
+        .column("ManagerStatus", "MANAGER STATUS", |(_, manager)| manager_status(manager.as_ref()))
+        .column("EngineVersion", "ENGINE VERSION", |(node, _)| &node.description.engine_version)
+        .column("EngineBuild", "BUILD", |(node, _)| node.description.engine_build.split(' ').next())
+        .field("Self", |(node, _)| is_self(node))
+        .field("TLSStatus", |(node, _)| tls_status(node, next_root))
+        .finish()
 }
 
-fn row(node: &Node, manager: Option<&ManagerStatus>, own: Option<&str>) -> Row {
-    let is_self = own == Some(node.id.as_str());
-    let manager = match manager {
+fn manager_status(manager: Option<&ManagerStatus>) -> &'static str {
+    match manager {
         Some(m) if m.leader => "Leader",
         Some(m) if m.reachable => "Reachable",
         Some(_) => "Unreachable",
         None => "",
-    };
-    Row {
-        values: vec![
-            json!(node.id.as_str()),
-            json!(node.description.hostname),
-            json!(human::capital(node.status.state.as_str())),
-            json!(human::capital(node.spec.availability.as_str())),
-            json!(manager),
-            json!(node.description.engine_version),
-            json!(node.description.engine_build.split(' ').next()),
-            json!(is_self),
-            json!("Ready"),
-        ],
-        shown: is_self.then(|| (0, format!("{} *", node.id))),
+    }
+}
+
+/// During a rotation of the CA, marks the nodes that do not trust the new one yet.
+fn tls_status(node: &Node, next_root: Option<&NextRoot>) -> &'static str {
+    match next_root {
+        Some(next) if !next.trusted_by.iter().any(|id| id == node.id.as_str()) => "Needs Rotation",
+        _ => "Ready",
     }
 }
 
@@ -135,7 +117,7 @@ mod tests {
     fn managers_and_workers() {
         let leader = ManagerStatus { leader: true, reachable: true, addr: "10.0.0.1:2377".into() };
         let nodes = || vec![(testing::node("w1"), None), (testing::manager("m1"), Some(leader.clone()))];
-        let table = listing(nodes(), &NodeFilter::default(), Some("m1"));
+        let table = listing(nodes(), &NodeFilter::default(), Some("m1"), None);
         let json = Format { format: Some("json".into()), quiet: false };
         let text = table.render(&Format::default()).unwrap() + &table.render(&json).unwrap();
         expect![[r#"
@@ -146,7 +128,7 @@ mod tests {
             {"ID":"w1","Hostname":"w1","Status":"Ready","Availability":"Active","ManagerStatus":"","EngineVersion":"","EngineBuild":"","Self":false,"TLSStatus":"Ready"}
         "#]].assert_eq(&text);
         let quiet = Format { format: None, quiet: true };
-        assert_eq!(listing(nodes(), &filter("role=worker"), None).render(&quiet).unwrap(), "w1\n");
+        assert_eq!(listing(nodes(), &filter("role=worker"), None, None).render(&quiet).unwrap(), "w1\n");
     }
 
     #[test]
@@ -182,7 +164,7 @@ mod tests {
             ("membership=accepted", "m1\nw1\n"),
             ("membership=pending", ""),
         ] {
-            assert_eq!(listing(labelled(), &filter(text), None).render(&quiet).unwrap(), ids, "{text}");
+            assert_eq!(listing(labelled(), &filter(text), None, None).render(&quiet).unwrap(), ids, "{text}");
         }
     }
 }

@@ -1,9 +1,8 @@
 //! `swarmctl ui logins` and `ui revoke`: list and end the logins of the web interface.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::{output, system};
 use swarm_proto::v1::{ListLoginsRequest, RevokeLoginsRequest};
 use swarm_types::web::Login;
@@ -21,43 +20,22 @@ pub(crate) struct RevokeArgs {
     references: Vec<String>,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "User", header: "USER" },
-    Column { field: "Rights", header: "RIGHTS" },
-    Column { field: "Kind", header: "KIND" },
-    Column { field: "Address", header: "ADDRESS" },
-    Column { field: "Created", header: "CREATED" },
-    Column { field: "Expires", header: "EXPIRES" },
-];
-/// Index of the time of creation in [`COLUMNS`].
-const CREATED: usize = 5;
-
 pub(super) async fn list(args: ListArgs, client: &Client) -> Outcome {
     let listed = client.web_admin().list_logins(ListLoginsRequest {}).await?.into_inner().logins;
     let logins = listed.into_iter().map(|(id, login)| Login::try_from(login).map(|login| (id, login)));
     let mut logins = logins.collect::<Result<Vec<_>, _>>().map_err(|e| Failure::Refused(e.to_string()))?;
     logins.sort_by_key(|(_, login)| (login.user.clone(), login.created));
     let now = system::now();
-    let row = |(id, login): (String, Login)| {
-        let Login { user, rights, kind, address, created, expires, digest: _ } = login;
-        let values = [
-            id,
-            user,
-            rights.to_string(),
-            kind.as_str().into(),
-            address,
-            created.to_string(),
-            expires.to_string(),
-        ];
-        Row {
-            values: values.map(|text| json!(text)).to_vec(),
-            shown: Some((CREATED, output::human::ago(created, now))),
-        }
-    };
-    output::text(
-        &Listing { columns: COLUMNS, rows: logins.into_iter().map(row).collect() }.render(&args.format)?,
-    );
+    Listing::of(&logins)
+        .column("ID", "ID", |(id, _)| id)
+        .column("User", "USER", |(_, login)| &login.user)
+        .column("Rights", "RIGHTS", |(_, login)| login.rights.to_string())
+        .column("Kind", "KIND", |(_, login)| login.kind.as_str())
+        .column("Address", "ADDRESS", |(_, login)| &login.address)
+        .column("Created", "CREATED", |(_, login)| login.created.to_string())
+        .shown_as(|(_, login)| output::human::ago(login.created, now))
+        .column("Expires", "EXPIRES", |(_, login)| login.expires.to_string())
+        .print(&args.format)?;
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use swarm_gateway_model::summary::ContainerSummary;
 use swarm_proto::client;
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{self, InfoRequest, ListContainersRequest, ListTasksResponse};
@@ -75,11 +75,7 @@ impl Client {
             // Managers on other machines answer this only over Docker's API.
             Err(status) if status.code() == Code::Unimplemented => {
                 let listed = standalone(globals, &[], true).await.unwrap_or_default();
-                let text = |container: &Value, place: &str| {
-                    let text = container.pointer(place).and_then(Value::as_str).unwrap_or_default();
-                    text.trim_start_matches('/').to_owned()
-                };
-                listed.iter().map(|one| (text(one, "/Id"), text(one, "/Names/0"))).collect()
+                listed.iter().map(|one| (one.id.clone(), one.name().to_owned())).collect()
             }
             Err(_) => Vec::new(),
         }
@@ -92,11 +88,10 @@ impl Client {
 }
 
 /// Returns the containers that users started on the called node, not those of tasks.
-pub async fn standalone(globals: &Globals, filter: &[String], all: bool) -> Outcome<Vec<Value>> {
+pub async fn standalone(globals: &Globals, filter: &[String], all: bool) -> Outcome<Vec<ContainerSummary>> {
     let filter: Vec<String> = filter.iter().cloned().chain(["is-task=false".to_owned()]).collect();
     let route = Route::new(&["containers", "json"]).when("all", all).filtered(&filter)?;
-    let mut listed = DockerApi::new(globals)?.get(route).await?;
-    Ok(listed.as_array_mut().map(std::mem::take).unwrap_or_default())
+    DockerApi::new(globals)?.list(route).await
 }
 
 /// Returns the name of a task: `web.1`, or `web.NODE` for a global service.

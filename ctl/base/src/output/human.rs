@@ -1,5 +1,6 @@
 //! Formats times and sizes for users, in the same way as Docker.
 
+use swarm_types::meta::Labels;
 pub use swarm_types::text::duration::format as go_duration;
 pub use swarm_types::text::human::duration;
 use swarm_types::time::Timestamp;
@@ -75,6 +76,11 @@ pub fn cut(text: &str, max: usize) -> String {
         true => text.chars().take(max.saturating_sub(1)).chain(['…']).collect(),
         false => text.to_owned(),
     }
+}
+
+/// Formats labels as Docker's lists do: `a=1,b=2`.
+pub fn labels(labels: &Labels) -> String {
+    labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

@@ -1,32 +1,75 @@
 //! Prints a list of objects as a table, as JSON lines, with a template, or only their ids.
 
-use serde_json::{Map, Value};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::table;
 use super::template::{Reason, Template, TemplateError};
 
-/// A field of the objects.
-#[derive(Debug, Clone, Copy)]
-pub struct Column {
-    /// Name of the field in JSON and templates.
-    pub field: &'static str,
-    /// Header of the column. Empty if only JSON and templates contain the field.
-    pub header: &'static str,
-}
-
-/// The objects. Each row has a value for each column.
+/// The values of a list's objects, by field.
 #[derive(Debug)]
 pub struct Listing {
-    pub columns: &'static [Column],
-    pub rows: Vec<Row>,
+    columns: Vec<Column>,
+    length: usize,
 }
 
-/// The values of one object.
-#[derive(Debug, Default)]
-pub struct Row {
-    pub values: Vec<Value>,
-    /// Column index and text that the table shows instead of the column's value.
-    pub shown: Option<(usize, String)>,
+#[derive(Debug)]
+struct Column {
+    /// Name of the field in JSON and templates.
+    field: &'static str,
+    /// Empty if only JSON and templates contain the field.
+    header: &'static str,
+    /// One for each object.
+    values: Vec<Value>,
+    /// Texts that the table shows instead of the values.
+    shown: Option<Vec<String>>,
+}
+
+/// Builds a [`Listing`] column by column. Their order is that of the table, and of the keys in JSON.
+#[must_use]
+pub struct Columns<'a, T> {
+    objects: Vec<&'a T>,
+    columns: Vec<Column>,
+}
+
+impl<'a, T> Columns<'a, T> {
+    /// Adds a field, which the table shows under `header` unless that is empty.
+    pub fn column<V: Serialize>(
+        mut self,
+        field: &'static str,
+        header: &'static str,
+        value: impl Fn(&'a T) -> V,
+    ) -> Self {
+        let values = self.objects.iter().map(|object| json!(value(object))).collect();
+        self.columns.push(Column { field, header, values, shown: None });
+        self
+    }
+
+    /// Adds a field that only JSON and templates contain.
+    pub fn field<V: Serialize>(self, field: &'static str, value: impl Fn(&'a T) -> V) -> Self {
+        self.column(field, "", value)
+    }
+
+    /// Sets the text that the table shows instead of the value of the previous column.
+    pub fn shown_as(mut self, text: impl Fn(&'a T) -> String) -> Self {
+        let column = self.columns.last_mut().expect("follows a column");
+        column.shown = Some(self.objects.iter().copied().map(text).collect());
+        self
+    }
+
+    /// Adds columns only if a condition holds.
+    pub fn when(self, condition: bool, add: impl FnOnce(Self) -> Self) -> Self {
+        if condition { add(self) } else { self }
+    }
+
+    pub fn finish(self) -> Listing {
+        Listing { columns: self.columns, length: self.objects.len() }
+    }
+
+    /// Does the same as [`Listing::print`].
+    pub fn print(self, format: &Format) -> Result<(), TemplateError> {
+        self.finish().print(format)
+    }
 }
 
 /// Flags for the output format of lists.
@@ -41,21 +84,31 @@ pub struct Format {
 }
 
 impl Listing {
+    /// Begins a list of these objects.
+    pub fn of<'a, T>(objects: impl IntoIterator<Item = &'a T>) -> Columns<'a, T> {
+        Columns { objects: objects.into_iter().collect(), columns: Vec::new() }
+    }
+
+    pub fn print(&self, format: &Format) -> Result<(), TemplateError> {
+        super::text(&self.render(format)?);
+        Ok(())
+    }
+
     /// Returns the output. With `quiet`, prints the column `ID`, or the first one if there is none.
     pub fn render(&self, format: &Format) -> Result<String, TemplateError> {
         if format.quiet {
-            let id = self.columns.iter().position(|column| column.field == "ID").unwrap_or(0);
-            return Ok(self.rows.iter().map(|row| format!("{}\n", plain(&row.values[id]))).collect());
+            let ids = self.columns.iter().find(|column| column.field == "ID").unwrap_or(&self.columns[0]);
+            return Ok(ids.values.iter().map(|id| format!("{}\n", plain(id))).collect());
         }
         match format.format.as_deref() {
             None | Some("" | "table") => Ok(self.table()),
-            Some("json") => Ok(self.rows.iter().map(|row| format!("{}\n", self.object(row))).collect()),
+            Some("json") => Ok(self.objects().map(|object| format!("{object}\n")).collect()),
             Some(text) => match text.strip_prefix("table ") {
                 Some(text) => self.template_table(&self.checked(text.trim_start())?),
                 None => {
                     let template = self.checked(text)?;
-                    let line = |row| template.render(&self.object(row), "").map(|line| line + "\n");
-                    self.rows.iter().map(line).collect()
+                    let line = |object| template.render(&object, "").map(|line| line + "\n");
+                    self.objects().map(line).collect()
                 }
             },
         }
@@ -64,7 +117,7 @@ impl Listing {
     /// Parses a template. Reports unknown fields even if the list is empty.
     fn checked(&self, text: &str) -> Result<Template, TemplateError> {
         let template = Template::parse(text)?;
-        if self.rows.is_empty() {
+        if self.length == 0 {
             let fields = self.columns.iter().map(|column| (column.field.to_owned(), "".into()));
             // Other errors depend on the values, which an empty list does not have.
             let result = template.header(&Value::Object(fields.collect()));
@@ -75,21 +128,23 @@ impl Listing {
         Ok(template)
     }
 
-    fn object(&self, row: &Row) -> Value {
-        let fields = self.columns.iter().map(|column| column.field.to_owned());
-        Value::Object(fields.zip(row.values.iter().cloned()).collect::<Map<_, _>>())
+    /// Returns the objects as JSON.
+    pub fn objects(&self) -> impl Iterator<Item = Value> {
+        (0..self.length).map(|row| {
+            let field = |column: &Column| (column.field.to_owned(), column.values[row].clone());
+            Value::Object(self.columns.iter().map(field).collect())
+        })
     }
 
     fn table(&self) -> String {
-        let shown: Vec<usize> =
-            (0..self.columns.len()).filter(|i| !self.columns[*i].header.is_empty()).collect();
-        let mut rows = vec![shown.iter().map(|i| self.columns[*i].header.to_owned()).collect::<Vec<_>>()];
-        for row in &self.rows {
-            let cell = |i: &usize| match &row.shown {
-                Some((at, text)) if at == i => text.clone(),
-                _ => plain(&row.values[*i]),
+        let columns = || self.columns.iter().filter(|column| !column.header.is_empty());
+        let mut rows = vec![columns().map(|column| column.header.to_owned()).collect()];
+        for row in 0..self.length {
+            let cell = |column: &Column| match &column.shown {
+                Some(texts) => texts[row].clone(),
+                None => plain(&column.values[row]),
             };
-            rows.push(shown.iter().map(cell).collect());
+            rows.push(columns().map(cell).collect());
         }
         table::render(&rows)
     }
@@ -102,8 +157,8 @@ impl Listing {
         let headers = self.columns.iter().map(|column| (column.field.to_owned(), header(column).into()));
         let cells = |line: String| line.split('\t').map(String::from).collect::<Vec<_>>();
         let mut rows = vec![cells(template.header(&Value::Object(headers.collect()))?)];
-        for row in &self.rows {
-            rows.push(cells(template.render(&self.object(row), "")?));
+        for object in self.objects() {
+            rows.push(cells(template.render(&object, "")?));
         }
         Ok(table::render(&rows))
     }
@@ -120,20 +175,17 @@ fn plain(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use serde_json::json;
 
     use super::*;
 
-    const COLUMNS: &[Column] = &[
-        Column { field: "ID", header: "ID" },
-        Column { field: "Name", header: "NAME" },
-        Column { field: "Self", header: "" },
-    ];
-
     fn show(format: &str) -> String {
-        let row =
-            Row { values: vec![json!("abc"), json!("web"), json!(true)], shown: Some((0, "abc *".into())) };
-        let listing = Listing { columns: COLUMNS, rows: vec![row] };
+        let listing = Listing::of(&["abc"])
+            .column("ID", "ID", |id| id)
+            .shown_as(|id| format!("{id} *"))
+            .column("Name", "NAME", |_| "web")
+            .field("Self", |_| true)
+            .when(false, |list| list.field("X", |_| 1))
+            .finish();
         let format = Format { format: Some(format.into()), quiet: format == "quiet" };
         listing.render(&format).unwrap_or_else(|e| e.to_string())
     }

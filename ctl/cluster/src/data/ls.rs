@@ -1,15 +1,14 @@
 //! `swarmctl secret ls` and `swarmctl config ls`: list secrets or configs.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::data::{LIST, fits};
 use swarm_proto::v1::{self, DataEntry, ListDataRequest};
-use swarm_types::data::{DataKind, DataObject};
+use swarm_types::data::DataKind;
 use swarm_types::time::Timestamp;
 
 use super::inspect::object;
@@ -25,27 +24,6 @@ pub struct Args {
     #[arg(short, long)]
     all: bool,
 }
-
-/// Docker's columns and the version.
-const SECRETS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Driver", header: "DRIVER" },
-    Column { field: "CreatedAt", header: "CREATED" },
-    Column { field: "UpdatedAt", header: "UPDATED" },
-    Column { field: "Version", header: "VERSION" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Services", header: "" },
-];
-const CONFIGS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "CreatedAt", header: "CREATED" },
-    Column { field: "UpdatedAt", header: "UPDATED" },
-    Column { field: "Version", header: "VERSION" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Services", header: "" },
-];
 
 pub(crate) async fn run(kind: DataKind, args: Args, client: &Client) -> Outcome {
     let filters = Filters::from_flags(&args.filter, LIST)?;
@@ -68,30 +46,23 @@ fn listing(kind: DataKind, entries: Vec<DataEntry>, filters: &Filters, now: Time
     found.sort_by_cached_key(|(data, _)| {
         (data.spec.annotations.name.clone(), std::cmp::Reverse(data.revision))
     });
-    let columns = if kind == DataKind::Secret { SECRETS } else { CONFIGS };
-    Ok(Listing { columns, rows: found.iter().map(|(data, services)| row(data, services, now)).collect() })
-}
-
-fn row(data: &DataObject, services: &str, now: Timestamp) -> Row {
-    let ago = |at: Timestamp| json!(human::ago(at, now));
-    let annotations = &data.spec.annotations;
-    let labels: Vec<_> = annotations.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
-    let mut values = vec![json!(data.id.as_str()), json!(annotations.name)];
-    // Docker shows the secret store plugin here, which swarmd does not support.
-    values.extend((data.kind == DataKind::Secret).then(|| json!("")));
-    values.extend([
-        ago(data.meta.created_at),
-        ago(data.meta.updated_at),
-        json!(data.revision),
-        json!(labels.join(",")),
-        json!(services),
-    ]);
-    Row { values, shown: None }
+    Ok(Listing::of(&found)
+        .column("ID", "ID", |(data, _)| data.id.as_str())
+        .column("Name", "NAME", |(data, _)| &data.spec.annotations.name)
+        // Docker shows the secret store plugin here, which swarmd does not support.
+        .when(kind == DataKind::Secret, |list| list.column("Driver", "DRIVER", |_| ""))
+        .column("CreatedAt", "CREATED", |(data, _)| human::ago(data.meta.created_at, now))
+        .column("UpdatedAt", "UPDATED", |(data, _)| human::ago(data.meta.updated_at, now))
+        .column("Version", "VERSION", |(data, _)| data.revision)
+        .field("Labels", |(data, _)| human::labels(&data.spec.annotations.labels))
+        .field("Services", |(_, services)| services)
+        .finish())
 }
 
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use swarm_types::data::DataObject;
     use swarm_types::data::{Content, DataSpec};
     use swarm_types::meta::{Annotations, Meta};
 

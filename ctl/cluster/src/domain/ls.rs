@@ -1,9 +1,8 @@
 //! `swarmctl domain ls`: lists the domains of all services.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::{output, system};
 use swarm_proto::v1::{DomainEntry, ListDomainsRequest};
 use swarm_types::domain::Domain;
@@ -18,18 +17,9 @@ pub struct Args {
     format: Format,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Service", header: "SERVICE" },
-    Column { field: "Certificate", header: "CERTIFICATE" },
-    Column { field: "ValidUntil", header: "VALID UNTIL" },
-    Column { field: "Access", header: "ACCESS" },
-    Column { field: "Problem", header: "PROBLEM" },
-];
-
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let answer = client.control().list_domains(ListDomainsRequest {}).await?.into_inner();
-    output::text(&listing(answer.domains, system::now()).render(&args.format)?);
+    output::text(&listing(&answer.domains, system::now()).render(&args.format)?);
     if args.format.format.is_none() && !args.format.quiet {
         answer.kept.iter().for_each(|kept| output::line(&format!("\n{kept}")));
         // On standard error, because scripts read the table.
@@ -49,30 +39,44 @@ pub fn closed(domains: &[DomainEntry]) -> Vec<String> {
     domains.iter().filter(|entry| entry.closed).filter_map(line).collect()
 }
 
-fn listing(domains: Vec<DomainEntry>, now: Timestamp) -> Listing {
-    Listing { columns: COLUMNS, rows: domains.into_iter().map(|entry| row(entry, now)).collect() }
+fn listing(domains: &[DomainEntry], now: Timestamp) -> Listing {
+    Listing::of(domains)
+        .column("Name", "NAME", name)
+        .column("Service", "SERVICE", |entry| &entry.service)
+        .column("Certificate", "CERTIFICATE", |entry| {
+            if entry.issuer.is_empty() && is_served(entry) { "cluster" } else { &entry.issuer }
+        })
+        .column("ValidUntil", "VALID UNTIL", last_day)
+        .column("Access", "ACCESS", |entry| {
+            let domain = Domain::try_from(entry.domain.clone().unwrap_or_default());
+            domain.map(|domain| domain.rules.access()).unwrap_or_default()
+        })
+        .column("Problem", "PROBLEM", |entry| problem(entry, now))
+        .finish()
 }
 
-fn row(entry: DomainEntry, now: Timestamp) -> Row {
-    let domain = entry.domain.unwrap_or_default();
+fn name(entry: &DomainEntry) -> String {
+    let domain = entry.domain.clone().unwrap_or_default();
     let port = if domain.port == 0 { String::new() } else { format!(":{}", domain.port) };
-    let name = format!("{}{}{port}", domain.name, domain.path);
-    // Names that no node serves have no certificate.
-    let is_served = entry.expires_ms != 0;
-    let issuer = if entry.issuer.is_empty() && is_served { "cluster" } else { &entry.issuer };
+    format!("{}{}{port}", domain.name, domain.path)
+}
+
+/// Names that no node serves have no certificate.
+fn is_served(entry: &DomainEntry) -> bool {
+    entry.expires_ms != 0
+}
+
+fn last_day(entry: &DomainEntry) -> String {
     let end = Timestamp(entry.expires_ms).to_string();
-    let day = end.split('T').next().filter(|_| is_served).unwrap_or_default();
+    end.split('T').next().filter(|_| is_served(entry)).unwrap_or_default().to_owned()
+}
+
+fn problem(entry: &DomainEntry, now: Timestamp) -> String {
     let wait = Timestamp(entry.retry_at_ms).since(now);
-    let again = if wait.is_zero() {
-        String::new()
-    } else {
-        format!("; next attempt in {}", human::duration(wait).to_lowercase())
-    };
-    let problem = if entry.problem.is_empty() { String::new() } else { entry.problem + &again };
-    let access = Domain::try_from(domain).map(|domain| domain.rules.access()).unwrap_or_default();
-    let values =
-        vec![json!(name), json!(entry.service), json!(issuer), json!(day), json!(access), json!(problem)];
-    Row { values, shown: None }
+    if entry.problem.is_empty() || wait.is_zero() {
+        return entry.problem.clone();
+    }
+    format!("{}; next attempt in {}", entry.problem, human::duration(wait).to_lowercase())
 }
 
 #[cfg(test)]
@@ -114,6 +118,6 @@ mod tests {
             example.com/api:9000   web       cluster         2026-09-22                      example.com has no address in DNS; next attempt in about a minute
             lan.example            web                                                       not served: entry point vpn may be private
         "#]]
-        .assert_eq(&listing(domains, now).render(&Format::default()).unwrap());
+        .assert_eq(&listing(&domains, now).render(&Format::default()).unwrap());
     }
 }

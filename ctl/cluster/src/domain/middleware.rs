@@ -6,11 +6,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_proto::v1::{
     ChangeMiddlewaresRequest, ChangeMiddlewaresResponse, ListMiddlewaresRequest, Middleware,
 };
@@ -88,20 +87,12 @@ struct ChangeFlags {
     force: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Kind", header: "KIND" },
-    Column { field: "Effect", header: "EFFECT" },
-    Column { field: "Rules", header: "" },
-    Column { field: "Problem", header: "" },
-    Column { field: "Remarks", header: "" },
-    Column { field: "Options", header: "" },
-];
-
 pub(crate) async fn run(command: MiddlewareCommand, client: &Client) -> Outcome {
     match command {
         MiddlewareCommand::Add(args) => add(args, client).await,
-        MiddlewareCommand::Ls(args) => print(list(client).await?.iter().map(row).collect(), &args.format),
+        MiddlewareCommand::Ls(args) => {
+            print(&Vec::from_iter(list(client).await?.iter().map(row)), &args.format)
+        }
         MiddlewareCommand::Inspect(args) => inspect(args, &list(client).await?),
         MiddlewareCommand::Rm(args) => {
             let answer = change(Labels::new(), args.names.clone(), &args.flags, client).await?;
@@ -136,17 +127,17 @@ async fn add(args: AddArgs, client: &Client) -> Outcome {
     }
     let format = Format { format: args.format, quiet: false };
     // A wrong template must fail before anything changes.
-    Listing { columns: COLUMNS, rows: Vec::new() }.render(&format)?;
+    listing(&[]).render(&format)?;
     let left_out: Vec<Row> = parts.left_out.iter().map(|(path, why)| left_out_row(path, why)).collect();
     if parts.labels.is_empty() {
-        print(left_out, &format)?;
+        print(&left_out, &format)?;
         return Err(Failure::Refused(
             "nothing to add: specify a file for Traefik's `file` provider that contains http.middlewares or http.serversTransports".into(),
         ));
     }
     let answer = change(parts.labels.clone(), Vec::new(), &args.flags, client).await?;
     let added: Vec<&Middleware> = answer.middlewares.iter().filter(|one| is_in(&parts.labels, one)).collect();
-    print(added.iter().copied().map(row).chain(left_out).collect(), &format)?;
+    print(&Vec::from_iter(added.iter().copied().map(row).chain(left_out)), &format)?;
     let mut remarks: Vec<String> = added.iter().flat_map(|one| one.remarks.clone()).collect();
     // A chain repeats those of its members.
     remarks.sort();
@@ -186,18 +177,33 @@ fn inspect(args: InspectArgs, all: &[Middleware]) -> Outcome {
         rows.extend(all.iter().filter(|one| one.name == name).map(row));
     }
     if args.format.as_deref().is_some_and(|format| format != "json") {
-        return print(rows, &Format { format: args.format, quiet: false });
+        return print(&rows, &Format { format: args.format, quiet: false });
     }
-    let object = |row: Row| {
-        Value::Object(COLUMNS.iter().map(|column| column.field.to_owned()).zip(row.values).collect())
-    };
-    output::line(output::json::pretty(&Value::Array(rows.into_iter().map(object).collect())).trim_end());
+    output::line(output::json::pretty(&listing(&rows).objects().collect()).trim_end());
     Ok(())
 }
 
-fn print(rows: Vec<Row>, format: &Format) -> Outcome {
-    output::text(&Listing { columns: COLUMNS, rows }.render(format)?);
-    Ok(())
+fn print(rows: &[Row], format: &Format) -> Outcome {
+    Ok(listing(rows).print(format)?)
+}
+
+/// A middleware, or a part of a file that was skipped.
+struct Row {
+    name: String,
+    effect: String,
+    middleware: Middleware,
+}
+
+fn listing(rows: &[Row]) -> Listing {
+    Listing::of(rows)
+        .column("Name", "NAME", |row| &row.name)
+        .column("Kind", "KIND", |row| &row.middleware.kind)
+        .column("Effect", "EFFECT", |row| &row.effect)
+        .field("Rules", |row| &row.middleware.rules)
+        .field("Problem", |row| &row.middleware.problem)
+        .field("Remarks", |row| &row.middleware.remarks)
+        .field("Options", |row| &row.middleware.options)
+        .finish()
 }
 
 fn print_sites(answer: &ChangeMiddlewaresResponse, flags: &ChangeFlags) {
@@ -219,23 +225,12 @@ fn row(one: &Middleware) -> Row {
         ("", rules) => rules.to_owned(),
         (problem, _) => format!("sites that use it are not served: {problem}"),
     };
-    let name = format!("{}{PROVIDER}", one.name);
-    let values = vec![
-        json!(name),
-        json!(one.kind),
-        json!(effect),
-        json!(one.rules),
-        json!(one.problem),
-        json!(one.remarks),
-        json!(one.options),
-    ];
-    Row { values, shown: None }
+    Row { name: format!("{}{PROVIDER}", one.name), effect, middleware: one.clone() }
 }
 
 fn left_out_row(path: &str, why: &str) -> Row {
-    let effect = format!("skipped: {why}");
-    let values = vec![json!(path), json!(""), json!(effect), json!(""), json!(why), json!([]), json!({})];
-    Row { values, shown: None }
+    let middleware = Middleware { problem: why.to_owned(), ..Middleware::default() };
+    Row { name: path.to_owned(), effect: format!("skipped: {why}"), middleware }
 }
 
 #[cfg(test)]
@@ -250,10 +245,10 @@ mod tests {
             problem: problem.into(),
             ..Middleware::default()
         };
-        let rows = vec![row(&one("a", "compress", "")), row(&one("b", "", "why")), left_out_row("tls", "no")];
+        let rows = [row(&one("a", "compress", "")), row(&one("b", "", "why")), left_out_row("tls", "no")];
         let format = Format { format: Some("{{.Name}} {{.Effect}}".into()), quiet: false };
         assert_eq!(
-            Listing { columns: COLUMNS, rows }.render(&format).unwrap(),
+            listing(&rows).render(&format).unwrap(),
             "a@file compress\nb@file sites that use it are not served: why\ntls skipped: no\n"
         );
     }

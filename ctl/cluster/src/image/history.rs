@@ -1,9 +1,9 @@
 //! `swarmctl image history`: lists the build steps of an image.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_ctl_container::image_node::{Nodes, with_image};
@@ -28,15 +28,6 @@ pub struct Args {
     image: String,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "IMAGE" },
-    Column { field: "CreatedSince", header: "CREATED" },
-    Column { field: "CreatedBy", header: "CREATED BY" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "Comment", header: "COMMENT" },
-    Column { field: "CreatedAt", header: "" },
-];
-
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let (_, image) = with_image(client, &args.nodes, &args.image).await?;
     let listing = listing(&image, args.no_trunc, system::now());
@@ -55,25 +46,34 @@ fn listing(image: &GetImageResponse, whole: bool, now: Timestamp) -> Listing {
     for step in &steps {
         let text = |key: &str| step.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let is_empty = step.get("empty_layer").and_then(Value::as_bool).unwrap_or(false);
-        let size = if is_empty { 0 } else { layers.next().unwrap_or(0) };
-        let created_by = if whole { text("created_by") } else { human::cut(&text("created_by"), STEP) };
-        rows.push(Row {
-            shown: None,
-            values: vec![
-                json!("<missing>"),
-                json!(since(&text("created"), now)),
-                json!(created_by),
-                json!(human::size(size)),
-                json!(text("comment")),
-                json!(text("created")),
-            ],
+        rows.push(Step {
+            id: "<missing>".into(),
+            created: text("created"),
+            created_by: if whole { text("created_by") } else { human::cut(&text("created_by"), STEP) },
+            size_bytes: if is_empty { 0 } else { layers.next().unwrap_or(0) },
+            comment: text("comment"),
         });
     }
     if let Some(last) = rows.last_mut() {
-        last.values[0] = json!(id);
+        last.id = id;
     }
-    rows.reverse();
-    Listing { columns: COLUMNS, rows }
+    Listing::of(rows.iter().rev())
+        .column("ID", "IMAGE", |step| &step.id)
+        .column("CreatedSince", "CREATED", |step| since(&step.created, now))
+        .column("CreatedBy", "CREATED BY", |step| &step.created_by)
+        .column("Size", "SIZE", |step| human::size(step.size_bytes))
+        .column("Comment", "COMMENT", |step| &step.comment)
+        .field("CreatedAt", |step| &step.created)
+        .finish()
+}
+
+/// A step of an image's build.
+struct Step {
+    id: String,
+    created: String,
+    created_by: String,
+    size_bytes: u64,
+    comment: String,
 }
 
 fn since(created: &str, now: Timestamp) -> String {
@@ -86,6 +86,7 @@ fn since(created: &str, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use swarm_proto::v1::{ImageInfo, ImageLayer};
 
     use super::*;

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_ctl_container::image_node::Nodes;
+use swarm_ctl_container::image_row::{self, ImageRow, NONE};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::image::{ImageFilter, LIST};
 use swarm_proto::v1::{
     ImageFailure, ImageInfo, ListImagesRequest, ListImagesResponse, ListOwnImagesRequest,
     ListOwnImagesResponse, NodeImages,
 };
-use swarm_types::image::name::{ImageName, digest_in};
+use swarm_types::image::name::ImageName;
 use swarm_types::time::Timestamp;
 use tonic::{Code, Status};
 
@@ -41,28 +41,6 @@ pub struct Args {
     reference: Option<String>,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Repository", header: "REPOSITORY" },
-    Column { field: "Tag", header: "TAG" },
-    Column { field: "ID", header: "IMAGE ID" },
-    Column { field: "Digest", header: "" },
-    Column { field: "CreatedSince", header: "CREATED" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "Nodes", header: "NODES" },
-];
-
-const WITH_DIGESTS: &[Column] = &[
-    Column { field: "Repository", header: "REPOSITORY" },
-    Column { field: "Tag", header: "TAG" },
-    Column { field: "ID", header: "IMAGE ID" },
-    Column { field: "Digest", header: "DIGEST" },
-    Column { field: "CreatedSince", header: "CREATED" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "Nodes", header: "NODES" },
-];
-
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let named = args.reference.iter().map(|name| format!("reference={name}"));
     let wanted: Vec<String> = args.filter.iter().cloned().chain(named).collect();
@@ -76,11 +54,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     };
     let (images, now) = (answer.nodes.iter().flat_map(|node| &node.images), system::now());
     let filter = ImageFilter::new(filters, images, now)?;
-    let mut listing = listing(&answer.nodes, &filter, args.no_trunc, now);
-    if args.digests {
-        listing.columns = WITH_DIGESTS;
-    }
-    output::text(&listing.render(&args.format)?);
+    listing(&merged(&answer.nodes, &filter, args.no_trunc), args.digests, now).print(&args.format)?;
     let (down, there): (Vec<_>, Vec<_>) =
         answer.nodes.iter().partition(|n| n.error_kind() == ImageFailure::NodeDown);
     if !there.is_empty() && !down.is_empty() {
@@ -101,57 +75,58 @@ async fn own(client: &Client, refused: Status) -> Outcome<ListImagesResponse> {
     Ok(ListImagesResponse { nodes: vec![node] })
 }
 
-fn listing(nodes: &[NodeImages], filter: &ImageFilter, whole: bool, now: Timestamp) -> Listing {
-    let mut images: BTreeMap<(String, String, &str), (&ImageInfo, Vec<&str>)> = BTreeMap::new();
+/// A name of an image, with the nodes that have it.
+struct Row<'a> {
+    image: ImageRow,
+    nodes: Vec<&'a str>,
+}
+
+fn merged<'a>(nodes: &'a [NodeImages], filter: &ImageFilter, whole: bool) -> Vec<Row<'a>> {
+    let mut rows: BTreeMap<(String, String, &str), Row<'_>> = BTreeMap::new();
     for node in nodes {
-        for image in node.images.iter().filter(|image| filter.fits(image)) {
-            let nameless = ["<none>:<none>".to_owned()];
-            let tags = match image.tags.is_empty() && !filter.is_by_name() {
-                true => &nameless[..],
-                false => &image.tags,
-            };
-            for tag in tags {
-                let name = ImageName::split(tag);
-                let (repository, tag) = (name.repository, name.version());
-                if filter.has_name(&format!("{repository}:{tag}")) {
-                    let key = (repository.to_owned(), tag.to_owned(), image.id.as_str());
-                    let known = images.entry(key).or_insert((image, Vec::new()));
-                    known.1.push(&node.node_name);
-                    // A node that received the image from another node does not know the digest.
-                    if known.0.digests.is_empty() {
-                        known.0 = image;
-                    }
+        for info in node.images.iter().filter(|info| filter.fits(info)) {
+            for image in named(info, filter, whole) {
+                // A node that received the image from another node knows neither its digest nor, without a tag, its repository.
+                let repository = if image.tag == NONE { NONE } else { &image.repository };
+                let key = (repository.to_owned(), image.tag.clone(), info.id.as_str());
+                let row = rows.entry(key).or_insert_with(|| Row { image: image.clone(), nodes: Vec::new() });
+                row.nodes.push(&node.node_name);
+                if row.image.digest.is_none() {
+                    row.image = image;
                 }
             }
         }
     }
-    let rows = images
-        .iter()
-        .map(|((repository, tag, _), (image, nodes))| row(repository, tag, image, nodes, whole, now));
-    Listing { columns: COLUMNS, rows: rows.collect() }
+    rows.values_mut().for_each(|row| row.nodes.sort_unstable());
+    rows.into_values().collect()
 }
 
-fn row(repository: &str, tag: &str, image: &ImageInfo, nodes: &[&str], whole: bool, now: Timestamp) -> Row {
-    let bare = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
-    let id = if whole { image.id.as_str() } else { bare.get(..12).unwrap_or(bare) };
-    let first = || ImageName::split(image.digests.first()?).digest;
-    let digest = digest_in(&image.digests, repository).or_else(first).unwrap_or("<none>");
-    let created = Timestamp(image.created_at_ms);
-    let mut nodes = nodes.to_vec();
-    nodes.sort_unstable();
-    Row {
-        shown: None,
-        values: vec![
-            json!(repository),
-            json!(tag),
-            json!(id),
-            json!(digest),
-            json!(if created.is_zero() { "N/A".into() } else { human::ago(created, now) }),
-            json!(human::size(image.size_bytes)),
-            json!(created.to_string()),
-            json!(nodes.join(",")),
-        ],
+/// Returns the rows of those names of an image that match the filter.
+fn named(info: &ImageInfo, filter: &ImageFilter, whole: bool) -> Vec<ImageRow> {
+    if info.tags.is_empty() && filter.is_by_name() {
+        return Vec::new();
     }
+    let rows = image_row::rows(&info.into(), whole).into_iter();
+    let rows = rows.filter(|row| filter.has_name(&format!("{}:{}", row.repository, row.tag)));
+    // Unlike Docker's list, this one has milliseconds, and the digest in any repository.
+    let any_digest = || Some(ImageName::split(info.digests.first()?).digest?.to_owned());
+    let created = Timestamp(info.created_at_ms);
+    rows.map(|row| ImageRow { created, digest: row.digest.or_else(any_digest), ..row }).collect()
+}
+
+fn listing(rows: &[Row<'_>], with_digests: bool, now: Timestamp) -> Listing {
+    Listing::of(rows)
+        .column("Repository", "REPOSITORY", |row| &row.image.repository)
+        .column("Tag", "TAG", |row| &row.image.tag)
+        .column("ID", "IMAGE ID", |row| &row.image.id)
+        .column("Digest", if with_digests { "DIGEST" } else { "" }, |row| {
+            row.image.digest.as_deref().unwrap_or(NONE)
+        })
+        .column("CreatedSince", "CREATED", |row| image_row::age(row.image.created, now))
+        .column("Size", "SIZE", |row| human::size(row.image.size_bytes))
+        .field("CreatedAt", |row| row.image.created.to_string())
+        .column("Nodes", "NODES", |row| row.nodes.join(","))
+        .finish()
 }
 
 #[cfg(test)]
@@ -175,7 +150,7 @@ mod tests {
             node("m2", vec![image(&["demo:1", "localhost:5000/demo"])]),
             node("m1", vec![image(&["demo:1"]), image(&[])]),
         ];
-        let list = listing(&nodes, &ImageFilter::default(), false, Timestamp(7_200_001));
+        let list = listing(&merged(&nodes, &ImageFilter::default(), false), false, Timestamp(7_200_001));
         expect![[r#"
             REPOSITORY            TAG       IMAGE ID       CREATED       SIZE      NODES
             <none>                <none>    0123456789ab   2 hours ago   4.2MB     m1
@@ -183,6 +158,20 @@ mod tests {
             localhost:5000/demo   latest    0123456789ab   2 hours ago   4.2MB     m2
         "#]]
         .assert_eq(&list.render(&Format::default()).unwrap());
+    }
+
+    #[test]
+    fn an_image_without_a_tag_has_the_repository_that_any_node_knows() {
+        let node = |name: &str, digests: Vec<String>| NodeImages {
+            node_name: name.into(),
+            images: vec![ImageInfo { id: "sha256:0a".into(), digests, ..ImageInfo::default() }],
+            ..NodeImages::default()
+        };
+        let nodes = [node("m1", vec![]), node("m2", vec!["demo@sha256:0b".into()]), node("m3", vec![])];
+        let list = listing(&merged(&nodes, &ImageFilter::default(), false), true, Timestamp(0));
+        let format =
+            Format { format: Some("{{.Repository}} {{.Tag}} {{.Digest}} {{.Nodes}}".into()), quiet: false };
+        assert_eq!(list.render(&format).unwrap(), "demo <none> sha256:0b m1,m2,m3\n");
     }
 
     #[test]
@@ -199,8 +188,8 @@ mod tests {
         let ids = |filter: &str| -> Result<String, String> {
             let filters = Filters::from_flags(&[filter.to_owned()], LIST).unwrap();
             let filter = ImageFilter::new(filters, nodes[0].images.iter(), Timestamp(4));
-            let list = listing(&nodes, &filter.map_err(|e| e.to_string())?, false, Timestamp(4));
-            let ids = list.rows.iter().map(|row| row.values[2].as_str().unwrap()[..1].to_owned());
+            let rows = merged(&nodes, &filter.map_err(|e| e.to_string())?, false);
+            let ids = rows.iter().map(|row| row.image.id[..1].to_owned());
             Ok(ids.collect::<Vec<_>>().join(" "))
         };
         for (filter, expected) in [

@@ -1,10 +1,9 @@
 //! `swarmctl network check`: compares the expected network state of every node with the state of its kernel.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_proto::v1::{CheckNetworksRequest, NodeNetworkCheck};
 use swarm_types::container::ContainerNetwork;
 
@@ -21,15 +20,6 @@ pub struct Args {
     #[arg(value_name = "NETWORK")]
     network: Option<String>,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "NodeID", header: "" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Kind", header: "" },
-    Column { field: "Place", header: "PLACE" },
-    Column { field: "What", header: "WHAT" },
-    Column { field: "How", header: "HOW" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let network = args.network.unwrap_or_default();
@@ -52,11 +42,18 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
 /// Returns the output, and whether all nodes answered and found no difference.
 fn report(mut nodes: Vec<NodeNetworkCheck>, format: &Format) -> Outcome<(String, bool)> {
     nodes.sort_by(|a, b| (&a.node_name, &a.node_id).cmp(&(&b.node_name, &b.node_id)));
-    let rows: Vec<Row> = nodes.iter().flat_map(rows).collect();
+    let rows: Vec<Row<'_>> = nodes.iter().flat_map(rows).collect();
     let agree = nodes.iter().all(|node| node.error.is_empty() && node.differences.is_empty());
     let for_people = matches!(format.format.as_deref(), None | Some("" | "table"));
     let empty = rows.is_empty();
-    let listing = Listing { columns: COLUMNS, rows };
+    let listing = Listing::of(&rows)
+        .field("NodeID", |row| &row.node.node_id)
+        .column("Node", "NODE", |row| &row.node.node_name)
+        .field("Kind", |row| row.kind)
+        .column("Place", "PLACE", |row| row.place)
+        .column("What", "WHAT", |row| row.what)
+        .column("How", "HOW", |row| row.how)
+        .finish();
     let mut text = if empty && for_people { String::new() } else { listing.render(format)? };
     if agree && for_people {
         text += &match (nodes.len(), nodes.iter().map(|node| node.problems.len()).sum::<usize>()) {
@@ -69,15 +66,21 @@ fn report(mut nodes: Vec<NodeNetworkCheck>, format: &Format) -> Outcome<(String,
     Ok((text, agree))
 }
 
-fn rows(node: &NodeNetworkCheck) -> Vec<Row> {
-    let row = |kind: &str, place: &str, what: &str, how: &str| {
-        let values = [node.node_id.as_str(), &node.node_name, kind, place, what, how];
-        Row { shown: None, values: values.map(|text| json!(text)).to_vec() }
-    };
+fn rows(node: &NodeNetworkCheck) -> Vec<Row<'_>> {
+    let row = |kind, place, what, how| Row { node, kind, place, what, how };
     let error = (!node.error.is_empty()).then(|| row("error", "-", "cannot be asked", &node.error));
     let differences = node.differences.iter().map(|d| row("difference", &d.place, &d.what, &d.how));
     let problems = node.problems.iter().map(|p| row("problem", "-", &p.subject, &p.text));
     error.into_iter().chain(differences).chain(problems).collect()
+}
+
+/// An error, a difference or a problem of a node.
+struct Row<'a> {
+    node: &'a NodeNetworkCheck,
+    kind: &'a str,
+    place: &'a str,
+    what: &'a str,
+    how: &'a str,
 }
 
 #[cfg(test)]

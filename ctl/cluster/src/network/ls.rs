@@ -1,10 +1,9 @@
 //! `swarmctl network ls`: lists networks.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::network::{LIST, Listed, NetworkFilter, is_used};
 use swarm_types::container::ContainerNetwork;
@@ -22,19 +21,6 @@ pub struct Args {
     #[arg(long)]
     no_trunc: bool,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "NETWORK ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Driver", header: "DRIVER" },
-    Column { field: "Scope", header: "SCOPE" },
-    Column { field: "IPv6", header: "" },
-    Column { field: "Internal", header: "" },
-    Column { field: "Ingress", header: "" },
-    Column { field: "Encrypted", header: "" },
-    Column { field: "Labels", header: "" },
-    Column { field: "CreatedAt", header: "" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let filter = NetworkFilter::new(Filters::from_flags(&args.filter, LIST)?)?;
@@ -67,40 +53,59 @@ fn listed(network: &Network) -> Listed<'_> {
 
 fn listing(networks: &[Network], filter: &NetworkFilter, whole: bool) -> Listing {
     let own = PREDEFINED.iter().filter(|name| filter.fits(&Listed::predefined(name)));
-    let own = own.map(|name| (*name, own_row(name)));
     let kept = networks.iter().filter(|network| filter.fits(&listed(network)));
-    let kept = kept.map(|network| (network.spec.annotations.name.as_str(), row(network, whole)));
-    let mut rows: Vec<(&str, Row)> = own.chain(kept).collect();
-    rows.sort_by_key(|(name, _)| *name);
-    Listing { columns: COLUMNS, rows: rows.into_iter().map(|(_, row)| row).collect() }
+    let mut rows: Vec<Row<'_>> =
+        own.map(|name| own_row(name)).chain(kept.map(|network| row(network, whole))).collect();
+    rows.sort_by_key(|row| row.name);
+    Listing::of(&rows)
+        .column("ID", "NETWORK ID", |row| row.id)
+        .column("Name", "NAME", |row| row.name)
+        .column("Driver", "DRIVER", |row| row.driver)
+        .column("Scope", "SCOPE", |row| row.scope)
+        .field("IPv6", |row| row.has_ipv6.to_string())
+        .field("Internal", |row| row.is_internal.to_string())
+        .field("Ingress", |row| row.is_ingress.to_string())
+        .field("Encrypted", |row| row.is_encrypted.to_string())
+        .field("Labels", |row| &row.labels)
+        .field("CreatedAt", |row| &row.created)
+        .finish()
 }
 
-fn row(network: &Network, whole: bool) -> Row {
+/// A network of the cluster, or a predefined one.
+#[derive(Default)]
+struct Row<'a> {
+    id: &'a str,
+    name: &'a str,
+    driver: &'a str,
+    scope: &'a str,
+    has_ipv6: bool,
+    is_internal: bool,
+    is_ingress: bool,
+    is_encrypted: bool,
+    labels: String,
+    created: String,
+}
+
+fn row(network: &Network, whole: bool) -> Row<'_> {
     let spec = &network.spec;
-    let ipv6 = spec.ipv6 || network.subnets.iter().any(|s| s.net.addr().is_ipv6());
-    let labels: Vec<_> = spec.annotations.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     Row {
-        shown: None,
-        values: vec![
-            json!(if whole { network.id.as_str() } else { network.id.short() }),
-            json!(spec.annotations.name),
-            json!(spec.driver.as_str()),
-            json!(super::scope(spec.driver)),
-            json!(ipv6.to_string()),
-            json!(spec.internal.to_string()),
-            json!(spec.ingress.to_string()),
-            json!(spec.encrypted.to_string()),
-            json!(labels.join(",")),
-            json!(network.meta.created_at.to_string()),
-        ],
+        id: if whole { network.id.as_str() } else { network.id.short() },
+        name: &spec.annotations.name,
+        driver: spec.driver.as_str(),
+        scope: super::scope(spec.driver),
+        has_ipv6: spec.ipv6 || network.subnets.iter().any(|s| s.net.addr().is_ipv6()),
+        is_internal: spec.internal,
+        is_ingress: spec.ingress,
+        is_encrypted: spec.encrypted,
+        labels: output::human::labels(&spec.annotations.labels),
+        created: network.meta.created_at.to_string(),
     }
 }
 
 /// Returns the row of a predefined network, whose name is also its id.
-fn own_row(name: &str) -> Row {
+fn own_row(name: &str) -> Row<'_> {
     let driver = ContainerNetwork::predefined(name).map_or("", output::network::local_driver);
-    let values = [name, name, driver, "local", "false", "false", "false", "false", "", ""];
-    Row { shown: None, values: values.map(|text| json!(text)).to_vec() }
+    Row { id: name, name, driver, scope: "local", ..Row::default() }
 }
 
 #[cfg(test)]

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_types::job::cronjob_label;
@@ -23,25 +22,6 @@ pub struct Args {
     /// List the runs of this job
     service: Option<String>,
 }
-
-const JOBS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Schedule", header: "SCHEDULE" },
-    Column { field: "NextRun", header: "NEXT RUN" },
-    Column { field: "LastRun", header: "LAST RUN" },
-    Column { field: "Took", header: "TOOK" },
-    Column { field: "Result", header: "RESULT" },
-    Column { field: "Missed", header: "MISSED" },
-    Column { field: "Skipped", header: "SKIPPED" },
-];
-
-const RUNS: &[Column] = &[
-    Column { field: "Due", header: "DUE" },
-    Column { field: "Reason", header: "REASON" },
-    Column { field: "Started", header: "STARTED" },
-    Column { field: "Took", header: "TOOK" },
-    Column { field: "Result", header: "RESULT" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let now = system::now();
@@ -67,11 +47,11 @@ fn jobs(mut services: Vec<Service>, now: Timestamp) -> (Listing, Vec<String>) {
         match (&service.spec.schedule, cronjob_label::read(&service.spec, &zone), program) {
             (Some(schedule), ..) => {
                 let next = output::schedule::next_run(service, schedule, now);
-                rows.push(job(service, &schedule.times.to_string(), &next, now));
+                rows.push(job(service, &schedule.times.to_string(), &next));
             }
             (None, Some(read), Some(program)) => {
                 let (program, times) = (&program.annotations.name, read.map(|one| one.times.to_string()));
-                rows.push(job(service, &times.unwrap_or_default(), &format!("run by {program}"), now));
+                rows.push(job(service, &times.unwrap_or_default(), &format!("run by {program}")));
                 let note = format!(
                     "To let the cluster schedule the jobs of {program}: swarmctl service rm {program}"
                 );
@@ -80,41 +60,58 @@ fn jobs(mut services: Vec<Service>, now: Timestamp) -> (Listing, Vec<String>) {
                 }
             }
             (None, Some(Ok(schedule)), None) => {
-                rows.push(job(service, &schedule.times.to_string(), "not handed over", now));
+                rows.push(job(service, &schedule.times.to_string(), "not handed over"));
                 notes.push(format!("To let the cluster schedule {name}: swarmctl service update {name}"));
             }
             (None, Some(Err(why)), None) => {
-                rows.push(job(service, "", "never", now));
+                rows.push(job(service, "", "never"));
                 notes.push(format!("{name}: {why}"));
             }
-            (None, None, _) if service.is_scheduled() => rows.push(job(service, "off", "on request", now)),
+            (None, None, _) if service.is_scheduled() => rows.push(job(service, "off", "on request")),
             (None, None, _) => {}
         }
     }
     if !rows.is_empty() {
         notes.push(format!("Time zones: IANA {}", time::zone::version()));
     }
-    (Listing { columns: JOBS, rows }, notes)
+    (job_listing(&rows, now), notes)
 }
 
 fn zone(service: &Service) -> TimeZone {
     service.spec.schedule.as_ref().map(|schedule| schedule.times.zone().clone()).unwrap_or_default()
 }
 
-fn job(service: &Service, times: &str, next: &str, now: Timestamp) -> Row {
-    let runs = service.runs.as_deref();
-    let last = runs.and_then(|runs| runs.all.last());
-    let values = vec![
-        json!(service.spec.annotations.name),
-        json!(times),
-        json!(next),
-        json!(last.map(|run| zone(service).format(run.due)).unwrap_or_default()),
-        json!(last.map(|run| took(run, now)).unwrap_or_default()),
-        json!(last.map(|run| run.result.as_str()).unwrap_or_default()),
-        json!(runs.map_or(0, |runs| runs.missed).to_string()),
-        json!(runs.map_or(0, |runs| runs.skipped).to_string()),
-    ];
-    Row { values, shown: None }
+fn job<'a>(service: &'a Service, times: &str, next: &str) -> Job<'a> {
+    Job { service, times: times.to_owned(), next: next.to_owned() }
+}
+
+/// A job, with the texts for its schedule and its next run.
+struct Job<'a> {
+    service: &'a Service,
+    times: String,
+    next: String,
+}
+
+impl Job<'_> {
+    /// Returns a text about the last run; empty if there was none.
+    fn last(&self, text: impl FnOnce(&Run) -> String) -> String {
+        self.service.runs.as_ref().and_then(|runs| runs.all.last()).map(text).unwrap_or_default()
+    }
+}
+
+fn job_listing(jobs: &[Job<'_>], now: Timestamp) -> Listing {
+    Listing::of(jobs)
+        .column("Name", "NAME", |job| &job.service.spec.annotations.name)
+        .column("Schedule", "SCHEDULE", |job| &job.times)
+        .column("NextRun", "NEXT RUN", |job| &job.next)
+        .column("LastRun", "LAST RUN", |job| job.last(|run| zone(job.service).format(run.due)))
+        .column("Took", "TOOK", |job| job.last(|run| took(run, now)))
+        .column("Result", "RESULT", |job| job.last(|run| run.result.as_str().to_owned()))
+        .column("Missed", "MISSED", |job| job.service.runs.as_ref().map_or(0, |runs| runs.missed).to_string())
+        .column("Skipped", "SKIPPED", |job| {
+            job.service.runs.as_ref().map_or(0, |runs| runs.skipped).to_string()
+        })
+        .finish()
 }
 
 fn runs(service: &Service, now: Timestamp) -> Outcome<Listing> {
@@ -125,18 +122,13 @@ fn runs(service: &Service, now: Timestamp) -> Outcome<Listing> {
         )));
     }
     let zone = zone(service);
-    let row = |run: &Run| Row {
-        values: vec![
-            json!(zone.format(run.due)),
-            json!(if run.is_requested { "request" } else { "schedule" }),
-            json!(zone.format(run.started_at)),
-            json!(took(run, now)),
-            json!(run.outcome()),
-        ],
-        shown: None,
-    };
-    let rows = service.runs.iter().flat_map(|runs| runs.all.iter().rev()).map(row).collect();
-    Ok(Listing { columns: RUNS, rows })
+    Ok(Listing::of(service.runs.iter().flat_map(|runs| runs.all.iter().rev()))
+        .column("Due", "DUE", |run| zone.format(run.due))
+        .column("Reason", "REASON", |run| if run.is_requested { "request" } else { "schedule" })
+        .column("Started", "STARTED", |run| zone.format(run.started_at))
+        .column("Took", "TOOK", |run| took(run, now))
+        .column("Result", "RESULT", |run| run.outcome())
+        .finish())
 }
 
 fn took(run: &Run, now: Timestamp) -> String {
@@ -162,8 +154,8 @@ mod tests {
             (vec![dump], "not handed over", "swarmctl service update dump"),
         ] {
             let (listing, notes) = jobs(services, Timestamp::ZERO);
-            assert_eq!(listing.rows.len(), 1);
-            assert_eq!(listing.rows[0].values[..3], [json!("dump"), json!("0 0 * * *"), json!(next)]);
+            let format = Format { format: Some("{{.Name}}|{{.Schedule}}|{{.NextRun}}".into()), quiet: false };
+            assert_eq!(listing.render(&format).unwrap(), format!("dump|0 0 * * *|{next}\n"));
             assert!(notes[0].ends_with(command), "{notes:?}");
         }
     }

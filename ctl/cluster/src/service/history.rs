@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::GetServiceHistoryRequest;
 use swarm_stack::plan::Difference;
@@ -13,6 +13,7 @@ use swarm_types::container::user_namespace::Userns;
 use swarm_types::network::Network;
 use swarm_types::service::version::ServiceVersion;
 use swarm_types::service::{Service, ServiceSpec};
+use swarm_types::time::Timestamp;
 
 use crate::network;
 
@@ -27,16 +28,6 @@ pub struct Args {
     format: Format,
     service: String,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Version", header: "VERSION" },
-    Column { field: "Time", header: "TIME" },
-    Column { field: "User", header: "USER" },
-    Column { field: "Machine", header: "MACHINE" },
-    Column { field: "Changes", header: "CHANGES" },
-    Column { field: "Image", header: "" },
-    Column { field: "Missing", header: "" },
-];
 
 /// A version, and the removed objects that it needs.
 struct Entry {
@@ -145,7 +136,8 @@ pub(crate) fn changes(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]
 fn listing(entries: &[Entry], networks: &[Network]) -> Listing {
     let mut rows = Vec::new();
     let mut before: Option<&ServiceSpec> = None;
-    for Entry { version, missing } in entries {
+    for entry in entries {
+        let version = &entry.version;
         let image = &version.spec.task.container.image;
         let changed = match before {
             Some(before) => {
@@ -154,19 +146,19 @@ fn listing(entries: &[Entry], networks: &[Network]) -> Listing {
             }
             None => format!("image: {image}"),
         };
-        let values = vec![
-            json!(version.number.to_string()),
-            json!(if version.at.is_zero() { String::new() } else { version.at.to_string() }),
-            json!(version.author.user),
-            json!(version.author.machine),
-            json!(changed),
-            json!(image),
-            json!(missing.join(", ")),
-        ];
-        rows.push(Row { values, shown: None });
+        rows.push((entry, changed));
         before = Some(&version.spec);
     }
-    Listing { columns: COLUMNS, rows }
+    let time = |at: Timestamp| if at.is_zero() { String::new() } else { at.to_string() };
+    Listing::of(&rows)
+        .column("Version", "VERSION", |(entry, _)| entry.version.number.to_string())
+        .column("Time", "TIME", |(entry, _)| time(entry.version.at))
+        .column("User", "USER", |(entry, _)| &entry.version.author.user)
+        .column("Machine", "MACHINE", |(entry, _)| &entry.version.author.machine)
+        .column("Changes", "CHANGES", |(_, changed)| changed)
+        .field("Image", |(entry, _)| &entry.version.spec.task.container.image)
+        .field("Missing", |(entry, _)| entry.missing.join(", "))
+        .finish()
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! `swarmctl service ls`: lists services.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::service::{LIST, ServiceFilter};
 use swarm_proto::convert::Malformed;
@@ -21,15 +20,6 @@ pub struct Args {
     #[command(flatten)]
     pub(crate) format: Format,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Mode", header: "MODE" },
-    Column { field: "Replicas", header: "REPLICAS" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Ports", header: "PORTS" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let filter = ServiceFilter::new(Filters::from_flags(&args.filter, LIST)?)?;
@@ -49,8 +39,16 @@ fn listing(entries: Vec<ServiceEntry>, filter: &ServiceFilter) -> Outcome<Listin
         }
     }
     services.sort_by_cached_key(|(service, _)| natural(&service.spec.annotations.name));
-    let rows = services.iter().map(|(service, counts)| row(service, counts)).collect();
-    Ok(Listing { columns: COLUMNS, rows })
+    Ok(Listing::of(&services)
+        .column("ID", "ID", |(service, _)| service.id.short())
+        .column("Name", "NAME", |(service, _)| &service.spec.annotations.name)
+        .column("Mode", "MODE", |(service, _)| service.spec.mode.as_str())
+        .column("Replicas", "REPLICAS", |(_, counts)| counts)
+        .column("Image", "IMAGE", |(service, _)| without_digest(&service.spec.task.container.image))
+        .column("Ports", "PORTS", |(service, _)| {
+            output::port::ingress(&service.endpoint.ports, &PortSources::of_service(service))
+        })
+        .finish())
 }
 
 /// Returns the number of running and desired tasks in Docker's format, such as `2/3 (max 2 per node)`.
@@ -61,22 +59,6 @@ fn replicas(service: &Service, entry: &ServiceEntry) -> String {
         _ if service.spec.mode.is_job() => format!("{running}/{desired} ({completed}/{total} completed)"),
         0 => format!("{running}/{desired}"),
         most => format!("{running}/{desired} (max {most} per node)"),
-    }
-}
-
-fn row(service: &Service, replicas: &str) -> Row {
-    let task = &service.spec.task;
-    let image = without_digest(&task.container.image);
-    Row {
-        shown: None,
-        values: vec![
-            json!(service.id.short()),
-            json!(service.spec.annotations.name),
-            json!(service.spec.mode.as_str()),
-            json!(replicas),
-            json!(image),
-            json!(output::port::ingress(&service.endpoint.ports, &PortSources::of_service(service))),
-        ],
     }
 }
 

@@ -5,7 +5,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::level::UPGRADE_MANAGERS;
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_types::stack::{Deploy, DeployState, DeployedService, Removal, Stack};
 use swarm_types::time::Timestamp;
 
@@ -26,19 +26,6 @@ pub struct Args {
     stack: String,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "Deploy", header: "DEPLOY" },
-    Column { field: "Time", header: "TIME" },
-    Column { field: "User", header: "USER" },
-    Column { field: "State", header: "STATE" },
-    Column { field: "Changes", header: "CHANGES" },
-    Column { field: "Cause", header: "CAUSE" },
-    Column { field: "Machine", header: "" },
-    Column { field: "Ended", header: "" },
-    Column { field: "Services", header: "" },
-    Column { field: "Removals", header: "" },
-    Column { field: "Snapshots", header: "" },
-];
 /// Most changes that a row names.
 const SHOWN_CHANGES: usize = 5;
 
@@ -60,29 +47,30 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
 }
 
 fn listing(stack: &Stack) -> Listing {
-    let row = |deploy: &Deploy| {
-        let time = |at: Timestamp| if at.is_zero() { String::new() } else { at.to_string() };
-        let snapshots = deploy.snapshots.iter().filter(|(_, snapshot)| snapshot.error.is_empty());
-        let snapshots =
-            snapshots.map(|(volume, snapshot)| json!({"Volume": volume, "ID": snapshot.id.as_str()}));
-        let values = vec![
-            json!(deploy.number.to_string()),
-            json!(time(deploy.started_at)),
-            json!(deploy.author.user),
-            json!(deploy.state.as_str()),
-            json!(changes(stack, deploy)),
-            json!(deploy.cause),
-            json!(deploy.author.machine),
-            json!(time(deploy.ended_at)),
-            deploy.services.iter().map(service).collect(),
-            removals(deploy)
-                .map(|one| json!({"Kind": one.kind.as_str(), "Name": one.name, "Done": one.is_done}))
-                .collect(),
-            snapshots.collect(),
-        ];
-        Row { values, shown: None }
-    };
-    Listing { columns: COLUMNS, rows: stack.deploys.iter().map(row).collect() }
+    let time = |at: Timestamp| if at.is_zero() { String::new() } else { at.to_string() };
+    Listing::of(&stack.deploys)
+        .column("Deploy", "DEPLOY", |deploy| deploy.number.to_string())
+        .column("Time", "TIME", |deploy| time(deploy.started_at))
+        .column("User", "USER", |deploy| &deploy.author.user)
+        .column("State", "STATE", |deploy| deploy.state.as_str())
+        .column("Changes", "CHANGES", |deploy| changes(stack, deploy))
+        .column("Cause", "CAUSE", |deploy| &deploy.cause)
+        .field("Machine", |deploy| &deploy.author.machine)
+        .field("Ended", |deploy| time(deploy.ended_at))
+        .field("Services", |deploy| Vec::from_iter(deploy.services.iter().map(service)))
+        .field("Removals", |deploy| {
+            let all = removals(deploy);
+            Vec::from_iter(
+                all.map(|one| json!({"Kind": one.kind.as_str(), "Name": one.name, "Done": one.is_done})),
+            )
+        })
+        .field("Snapshots", |deploy| {
+            let taken = deploy.snapshots.iter().filter(|(_, snapshot)| snapshot.error.is_empty());
+            Vec::from_iter(
+                taken.map(|(volume, snapshot)| json!({"Volume": volume, "ID": snapshot.id.as_str()})),
+            )
+        })
+        .finish()
 }
 
 fn service(one: &DeployedService) -> Value {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_proto::v1::ListServicesRequest;
 use swarm_stack::NAMESPACE_LABEL;
 use swarm_types::stack::Stack;
@@ -18,12 +17,6 @@ pub struct Args {
     #[command(flatten)]
     format: Format,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Services", header: "SERVICES" },
-    Column { field: "LastDeploy", header: "LAST DEPLOY" },
-];
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let services = client.control().list_services(ListServicesRequest {}).await?.into_inner().services;
@@ -40,11 +33,11 @@ fn listing(stacks: impl Iterator<Item = String>, records: &[Stack]) -> Listing {
     stacks.for_each(|stack| *counts.entry(stack).or_default() += 1);
     let state =
         |name: &str| Some(records.iter().find(|record| record.name == name)?.deploys.last()?.state.as_str());
-    let row = |(name, count): (&String, &u64)| Row {
-        shown: None,
-        values: vec![json!(name), json!(count.to_string()), json!(state(name).unwrap_or_default())],
-    };
-    Listing { columns: COLUMNS, rows: counts.iter().map(row).collect() }
+    Listing::of(counts.keys())
+        .column("Name", "NAME", |name| name)
+        .column("Services", "SERVICES", |name| counts[name].to_string())
+        .column("LastDeploy", "LAST DEPLOY", |name| state(name).unwrap_or_default())
+        .finish()
 }
 
 #[cfg(test)]

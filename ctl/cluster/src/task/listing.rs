@@ -1,17 +1,17 @@
 //! Task lists of `service ps`, `node ps` and `task ls`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::json;
 use swarm_ctl_base::client::{Client, task_name};
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::task::{LIST, TaskFilter};
 use swarm_proto::v1::ListTasksResponse;
+use swarm_types::id::TaskId;
 use swarm_types::image::name::without_digest;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
@@ -35,19 +35,6 @@ pub struct TaskFlags {
     #[arg(long)]
     pub(crate) no_resolve: bool,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "DesiredState", header: "DESIRED STATE" },
-    Column { field: "CurrentState", header: "CURRENT STATE" },
-    Column { field: "Error", header: "ERROR" },
-    Column { field: "Ports", header: "PORTS" },
-    Column { field: "Health", header: "" },
-    Column { field: "WithoutUserns", header: "" },
-];
 
 /// Prints the tasks in an answer to `ListTasks`.
 pub async fn print(client: &Client, answer: ListTasksResponse, flags: TaskFlags) -> Outcome {
@@ -93,13 +80,48 @@ fn listing(
     };
     let newest = |t: &Task| std::cmp::Reverse((t.meta.created_at, t.meta.version, t.id));
     tasks.sort_by_cached_key(|t| (slot(t), newest(t)));
-    let mut rows = Vec::with_capacity(tasks.len());
-    let mut before = None;
-    for task in &tasks {
-        let again = before.replace(slot(task)) == Some(slot(task));
-        rows.push(row(task, again, ports(task, owners), names, flags, now));
+    let pairs = tasks.windows(2).filter(|pair| slot(&pair[0]) == slot(&pair[1]));
+    let replaced: BTreeSet<TaskId> = pairs.map(|pair| pair[1].id).collect();
+    let whole = flags.no_trunc;
+    let name = |task| task_name(task, names, flags.no_resolve);
+    Listing::of(&tasks)
+        // As in Docker, so that scripts get whole ids.
+        .column(
+            "ID",
+            "ID",
+            |task| if whole || flags.format.quiet { task.id.as_str() } else { task.id.short() },
+        )
+        .column("Name", "NAME", name)
+        .shown_as(
+            |task| if replaced.contains(&task.id) { format!(" \\_ {}", name(task)) } else { name(task) },
+        )
+        .column("Image", "IMAGE", |task| {
+            let image = &task.spec.container.image;
+            if whole { image } else { without_digest(image) }
+        })
+        .column("Node", "NODE", |task| match names.get(task.node.as_str()) {
+            Some(name) if !flags.no_resolve => name.as_str(),
+            _ => task.node.as_str(),
+        })
+        .column("DesiredState", "DESIRED STATE", |task| human::capital(task.desired_state.as_str()))
+        .column("CurrentState", "CURRENT STATE", |task| current_state(task, now))
+        .column("Error", "ERROR", |task| error(task, whole))
+        .column("Ports", "PORTS", |task| ports(task, owners))
+        .field("Health", |task| {
+            let health = task.status.container.as_ref().and_then(|container| container.health.as_ref());
+            health.map_or("", |health| health.state.as_str())
+        })
+        .field("WithoutUserns", |task| user_namespace::reason(task).unwrap_or_default())
+        .finish()
+}
+
+/// Notices are shown in the column for errors, where users look for problems.
+fn error(task: &Task, whole: bool) -> String {
+    match if task.status.err.is_empty() { task.notice.as_str() } else { &task.status.err } {
+        "" => String::new(),
+        err if whole => format!("\"{err}\""),
+        err => format!("\"{}\"", human::cut(err, 30)),
     }
-    Listing { columns: COLUMNS, rows }
 }
 
 fn ports(task: &Task, owners: &[Service]) -> String {
@@ -107,48 +129,6 @@ fn ports(task: &Task, owners: &[Service]) -> String {
     match owners.iter().find(|owner| owner.id == task.service) {
         Some(owner) if task.status.state == TaskState::Running => output::port::with_sources(opened, owner),
         _ => output::port::host(opened),
-    }
-}
-
-fn row(
-    task: &Task,
-    again: bool,
-    ports: String,
-    names: &BTreeMap<String, String>,
-    flags: &TaskFlags,
-    now: Timestamp,
-) -> Row {
-    let whole = flags.no_trunc;
-    // As in Docker, so that scripts get whole ids.
-    let id = if whole || flags.format.quiet { task.id.as_str() } else { task.id.short() };
-    let name = task_name(task, names, flags.no_resolve);
-    let node = match names.get(task.node.as_str()) {
-        Some(name) if !flags.no_resolve => name.as_str(),
-        _ => task.node.as_str(),
-    };
-    let image = &task.spec.container.image;
-    let image = if whole { image } else { without_digest(image) };
-    // Notices are shown in the column for errors, where users look for problems.
-    let error = match if task.status.err.is_empty() { task.notice.as_str() } else { &task.status.err } {
-        "" => String::new(),
-        err if whole => format!("\"{err}\""),
-        err => format!("\"{}\"", human::cut(err, 30)),
-    };
-    let health = task.status.container.as_ref().and_then(|container| container.health.as_ref());
-    Row {
-        shown: again.then(|| (1, format!(" \\_ {name}"))),
-        values: vec![
-            json!(id),
-            json!(name),
-            json!(image),
-            json!(node),
-            json!(human::capital(task.desired_state.as_str())),
-            json!(current_state(task, now)),
-            json!(error),
-            ports.into(),
-            json!(health.map_or("", |health| health.state.as_str())),
-            json!(user_namespace::reason(task).unwrap_or_default()),
-        ],
     }
 }
 

@@ -4,19 +4,18 @@ mod known;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
 use swarm_ctl_base::client::{Client, Tasks, standalone, task_name};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
-use swarm_ctl_docker::ps;
+use swarm_ctl_container::container_row::{self, ContainerRow};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
+use swarm_gateway_model::summary::PortSummary;
 use swarm_types::id::TaskId;
 use swarm_types::id::is_prefix;
-use swarm_types::image::name::without_digest;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
@@ -42,58 +41,39 @@ pub struct Args {
     no_trunc: bool,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "TASK ID" },
-    Column { field: "Image", header: "IMAGE" },
-    Column { field: "Command", header: "COMMAND" },
-    Column { field: "CreatedAt", header: "" },
-    Column { field: "RunningFor", header: "CREATED" },
-    Column { field: "Status", header: "STATUS" },
-    Column { field: "State", header: "" },
-    Column { field: "Ports", header: "PORTS" },
-    Column { field: "Names", header: "NAMES" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Labels", header: "" },
-];
-
 pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outcome {
     let filters = Filters::from_flags(&args.filter, LIST)?;
     let Tasks { tasks, node_names } = client.tasks(None).await?;
-    let known = Known::read(client, &tasks, node_names, &filters).await?;
+    let mut known = Known::read(client, &tasks, node_names, &filters).await?;
+    let tasks = selected(tasks, &known, filters, &args)?;
+    if !args.format.quiet {
+        known.read_for_rows(client, &tasks).await?;
+    }
     let now = system::now();
-    let mut listing = listing(tasks, &known, filters, &args, now)?;
+    let mut rows: Vec<ContainerRow> =
+        tasks.iter().map(|task| row(task, &known, args.no_trunc, now)).collect();
     if !client.standalone_containers(globals).await.is_empty() {
         let all = args.all || args.last.is_some();
         // Fails if the called node is not a manager and a filter is about the cluster.
         let containers = standalone(globals, &args.filter, all).await.unwrap_or_default();
         let node = client.own_node_name().await;
-        listing.rows.extend(containers.iter().map(|one| container_row(one, &node, args.no_trunc, now)));
-        listing.rows.sort_by_key(|row| std::cmp::Reverse(row.values[CREATED].to_string()));
-        listing.rows.truncate(args.last.unwrap_or(usize::MAX));
+        let row = |one| ContainerRow { node: node.clone(), ..ContainerRow::new(one, args.no_trunc, now) };
+        rows.extend(containers.iter().map(row));
+        rows.sort_by_key(|row| std::cmp::Reverse(row.created));
+        rows.truncate(args.last.unwrap_or(usize::MAX));
     }
-    output::text(&listing.render(&args.format)?);
-    Ok(())
+    Ok(listing(&rows).print(&args.format)?)
 }
 
-/// Column with the time of creation, whose text sorts like the time.
-const CREATED: usize = 3;
-
-/// Returns the row of a container that a user started on the called node.
-fn container_row(container: &Value, node: &str, is_whole: bool, now: Timestamp) -> Row {
-    let mut fields = ps::fields(container, is_whole, now);
-    fields.insert("Node".into(), node.into());
-    let value = |column: &Column| fields.get(column.field).cloned().unwrap_or_default();
-    Row { shown: None, values: COLUMNS.iter().map(value).collect() }
+fn listing(rows: &[ContainerRow]) -> Listing {
+    container_row::columns(rows, "TASK ID", |at| at.to_string())
+        .column("Node", "NODE", |row| &row.node)
+        .field("Labels", |row| &row.labels)
+        .finish()
 }
 
 /// Returns the newest tasks that match the filters, as in Docker.
-fn listing(
-    mut tasks: Vec<Task>,
-    known: &Known,
-    filters: Filters,
-    args: &Args,
-    now: Timestamp,
-) -> Outcome<Listing> {
+fn selected(mut tasks: Vec<Task>, known: &Known, filters: Filters, args: &Args) -> Outcome<Vec<Task>> {
     tasks.sort_by_cached_key(|task| std::cmp::Reverse(age(task)));
     let names = &known.node_names;
     let filter = ContainerFilter::new(filters, known.images.clone(), |name| find(&tasks, names, name))?;
@@ -105,8 +85,7 @@ fn listing(
             && filter.fits(*place, &Listed { container: known.container(task), id, name: &name, state })
     };
     let shown = tasks.iter().enumerate().filter(is_shown).take(args.last.unwrap_or(usize::MAX));
-    let rows = shown.map(|(_, task)| row(task, names, args.no_trunc, now)).collect();
-    Ok(Listing { columns: COLUMNS, rows })
+    Ok(shown.map(|(_, task)| task.clone()).collect())
 }
 
 /// Sort key for the order in which tasks were created.
@@ -133,48 +112,48 @@ fn state(task: &Task) -> &'static str {
     }
 }
 
-fn row(task: &Task, nodes: &BTreeMap<String, String>, whole: bool, now: Timestamp) -> Row {
-    let spec = &task.spec.container;
+/// Returns the row that `container ls` has for the task's container, with the task's own id, name, state and labels.
+fn row(task: &Task, known: &Known, whole: bool, now: Timestamp) -> ContainerRow {
+    let container = known.container(task);
+    let opened = &container.container.ports;
+    let mut summary = container.summary(now, "", known.image_config(task));
+    // Ports that the node opened for the task have the notation of `service ps`, which scripts read here too.
+    let is_opened = |shown: &PortSummary| {
+        opened
+            .iter()
+            .any(|port| shown.public_port == Some(port.published) && shown.protocol == port.protocol.as_str())
+    };
+    summary.ports.retain(|shown| !is_opened(shown));
+    let shared = ContainerRow::new(&summary, whole, now);
+    let mut ports = vec![output::port::host(opened), shared.ports.clone()];
+    ports.retain(|text| !text.is_empty());
+    let nodes = &known.node_names;
+    ContainerRow {
+        id: if whole { task.id.as_str() } else { task.id.short() }.to_owned(),
+        command: if summary.command.is_empty() { String::new() } else { shared.command.clone() },
+        created: task.meta.created_at,
+        running_for: human::ago(task.meta.created_at, now).to_lowercase(),
+        status: status(task, now),
+        state: state(task).to_owned(),
+        ports: ports.join(", "),
+        names: task_name(task, nodes, false),
+        labels: human::labels(&task.spec.container.labels),
+        node: nodes.get(task.node.as_str()).map_or(task.node.as_str(), String::as_str).to_owned(),
+        ..shared
+    }
+}
+
+fn status(task: &Task, now: Timestamp) -> String {
     let container = task.status.container.as_ref();
-    let id = if whole { task.id.as_str() } else { task.id.short() };
-    let image = if whole { spec.image.as_str() } else { without_digest(&spec.image) };
-    let command = [spec.entrypoint.as_slice(), spec.args.as_slice()].concat().join(" ");
-    let command = match (command.is_empty(), whole) {
-        (true, _) => String::new(),
-        (false, true) => format!("\"{command}\""),
-        (false, false) => format!("\"{}\"", human::cut(&command, 20)),
-    };
-    let for_so_long = |since: Timestamp| human::duration(now.since(since)).to_lowercase();
-    let status = match state(task) {
+    let time = human::duration(now.since(task.status.at)).to_lowercase();
+    match state(task) {
         "running" => {
-            let health = container
-                .and_then(|c| c.health.as_ref())
-                .map(|h| format!(" ({})", h.state.as_str()))
-                .unwrap_or_default();
-            format!("Up {}{health}", for_so_long(task.status.at))
+            let health = container.and_then(|container| container.health.as_ref());
+            let health = health.map(|health| format!(" ({})", health.state.as_str()));
+            format!("Up {time}{}", health.unwrap_or_default())
         }
-        "exited" => {
-            let code = container.map_or(0, |container| container.exit_code);
-            format!("Exited ({code}) {} ago", for_so_long(task.status.at))
-        }
+        "exited" => format!("Exited ({}) {time} ago", container.map_or(0, |container| container.exit_code)),
         _ => human::capital(task.status.state.as_str()),
-    };
-    let labels: Vec<_> = spec.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    Row {
-        shown: None,
-        values: vec![
-            json!(id),
-            json!(image),
-            json!(command),
-            json!(task.meta.created_at.to_string()),
-            json!(format!("{} ago", for_so_long(task.meta.created_at))),
-            json!(status),
-            json!(state(task)),
-            json!(container.map(|c| output::port::host(&c.ports)).unwrap_or_default()),
-            json!(task_name(task, nodes, false)),
-            json!(nodes.get(task.node.as_str()).map_or(task.node.as_str(), String::as_str)),
-            json!(labels.join(",")),
-        ],
     }
 }
 
@@ -183,8 +162,13 @@ mod tests {
     use std::sync::Arc;
 
     use expect_test::expect;
+    use serde_json::json;
     use swarm_types::meta::Annotations;
+    use swarm_types::network::endpoint::{Port, PublishMode};
     use swarm_types::network::{Attachment, Network};
+    use swarm_types::service::Service;
+    use swarm_types::task::ContainerStatus;
+    use swarm_types::text::port::publish;
 
     use super::*;
 
@@ -212,17 +196,46 @@ mod tests {
         network.spec.annotations.name = "back".into();
         known.networks.push(network);
         let filters = Filters::from_flags(&args.filter, LIST).unwrap();
-        listing(tasks, &known, filters, args, Timestamp(240_000)).unwrap().render(&args.format).unwrap()
+        let tasks = selected(tasks, &known, filters, args).unwrap();
+        let rows: Vec<_> =
+            tasks.iter().map(|task| row(task, &known, args.no_trunc, Timestamp(240_000))).collect();
+        listing(&rows).render(&args.format).unwrap()
     }
 
     #[test]
     fn looks_as_dockers() {
         expect![[r#"
             TASK ID        IMAGE     COMMAND                  CREATED         STATUS         PORTS     NAMES     NODE
-            task3aaaaaaa   nginx:1   "nginx -g daemon off…"   3 minutes ago   Up 3 minutes             web.3     w1
-            task1aaaaaaa   nginx:1   "nginx -g daemon off…"   3 minutes ago   Up 3 minutes             web.1     w1
+            task3aaaaaaa   nginx:1   "nginx -g 'daemon of…"   3 minutes ago   Up 3 minutes             web.3     w1
+            task1aaaaaaa   nginx:1   "nginx -g 'daemon of…"   3 minutes ago   Up 3 minutes             web.1     w1
         "#]]
         .assert_eq(&show(&Args::default()));
+    }
+
+    #[test]
+    fn the_command_and_the_ports_are_those_of_container_ls() {
+        let port = |text: &str| publish(text).unwrap()[0];
+        let mut task = Task { service: "s1".into(), ..Task::default() };
+        Arc::make_mut(&mut task.spec).container.image = "demo:1".into();
+        task.status.state = TaskState::Running;
+        let mut known = Known::new(BTreeMap::new());
+        let shown = |task: &Task, known: &Known| {
+            let row = row(task, known, true, Timestamp(0));
+            format!("{}|{}", row.command, row.ports)
+        };
+        assert_eq!(shown(&task, &known), "|", "no node has described the image");
+
+        let config =
+            json!({"Entrypoint": ["init"], "Cmd": ["httpd"], "ExposedPorts": {"80/tcp": {}, "53/udp": {}}});
+        known.image_configs.insert("demo:1".into(), json!({"config": config}));
+        let mut service = Service { id: "s1".into(), ..Service::default() };
+        service.endpoint.ports = vec![port("8080:80")];
+        known.services = Some([(service.id, service)].into());
+        assert_eq!(shown(&task, &known), "\"init httpd\"|0.0.0.0:8080->80/tcp, 53/udp");
+
+        let opened = vec![Port { mode: PublishMode::Host, ..port("5353:53/udp") }];
+        task.status.container = Some(ContainerStatus { ports: opened, ..ContainerStatus::default() });
+        assert_eq!(shown(&task, &known), "\"init httpd\"|*:5353->53/udp, 0.0.0.0:8080->80/tcp");
     }
 
     #[test]

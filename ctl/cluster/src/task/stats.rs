@@ -7,10 +7,9 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::json;
 use swarm_ctl_base::client::{Client, Tasks, task_name};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_ctl_flags::since;
@@ -50,18 +49,6 @@ enum Sort {
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time limit for a node's answer. Nodes that do not answer are left out.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "Node", header: "NODE" },
-    Column { field: "CPUPerc", header: "CPU %" },
-    Column { field: "MemUsage", header: "MEM USAGE / LIMIT" },
-    Column { field: "MemPerc", header: "MEM %" },
-    Column { field: "NetIO", header: "NET I/O" },
-    Column { field: "BlockIO", header: "BLOCK I/O" },
-    Column { field: "PIDs", header: "PIDS" },
-    Column { field: "ID", header: "" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if let Some(text) = &args.since {
@@ -184,7 +171,20 @@ fn listing(before: &Look, now: &Look, sort: Sort) -> Listing {
         };
         order.then_with(|| a.name.cmp(&b.name))
     });
-    Listing { columns: COLUMNS, rows: entries.into_iter().map(|(entry, cpu)| row(entry, cpu)).collect() }
+    let pair = |a, b| format!("{} / {}", human::size(a), human::size(b));
+    Listing::of(&entries)
+        .column("Name", "NAME", |(entry, _)| &entry.name)
+        .column("Node", "NODE", |(entry, _)| &entry.node)
+        .column("CPUPerc", "CPU %", |(_, cpu)| format!("{cpu:.2}%"))
+        .column("MemUsage", "MEM USAGE / LIMIT", |(entry, _)| {
+            format!("{} / {}", human::binary(entry.usage.memory_bytes), human::binary(memory_limit(entry)))
+        })
+        .column("MemPerc", "MEM %", |(entry, _)| format!("{:.2}%", memory_percent(entry)))
+        .column("NetIO", "NET I/O", |(entry, _)| pair(entry.usage.received_bytes, entry.usage.sent_bytes))
+        .column("BlockIO", "BLOCK I/O", |(entry, _)| pair(entry.usage.read_bytes, entry.usage.written_bytes))
+        .column("PIDs", "PIDS", |(entry, _)| entry.usage.processes)
+        .field("ID", |(entry, _)| &entry.usage.task_id)
+        .finish()
 }
 
 /// Returns the CPU usage as a percentage of one processor.
@@ -196,24 +196,17 @@ fn percent(before: &Entry, now: &Entry) -> f64 {
 }
 
 #[allow(clippy::cast_precision_loss)] // for people
-fn row(entry: &Entry, cpu: f64) -> Row {
-    let usage = &entry.usage;
-    let limit = if usage.memory_limit_bytes == 0 { entry.node_memory } else { usage.memory_limit_bytes };
-    let memory = if limit == 0 { 0.0 } else { usage.memory_bytes as f64 * 100.0 / limit as f64 };
-    let pair = |a, b| format!("{} / {}", human::size(a), human::size(b));
-    Row {
-        shown: None,
-        values: vec![
-            json!(entry.name),
-            json!(entry.node),
-            json!(format!("{cpu:.2}%")),
-            json!(format!("{} / {}", human::binary(usage.memory_bytes), human::binary(limit))),
-            json!(format!("{memory:.2}%")),
-            json!(pair(usage.received_bytes, usage.sent_bytes)),
-            json!(pair(usage.read_bytes, usage.written_bytes)),
-            json!(usage.processes),
-            json!(usage.task_id),
-        ],
+fn memory_percent(entry: &Entry) -> f64 {
+    match memory_limit(entry) {
+        0 => 0.0,
+        limit => entry.usage.memory_bytes as f64 * 100.0 / limit as f64,
+    }
+}
+
+fn memory_limit(entry: &Entry) -> u64 {
+    match entry.usage.memory_limit_bytes {
+        0 => entry.node_memory,
+        limit => limit,
     }
 }
 

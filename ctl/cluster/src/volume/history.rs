@@ -2,10 +2,9 @@
 
 use std::cmp::Reverse;
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{
@@ -30,15 +29,6 @@ pub struct Args {
     volume: String,
 }
 
-const COLUMNS: &[Column] = &[
-    Column { field: "ID", header: "ID" },
-    Column { field: "When", header: "WHEN" },
-    Column { field: "Kind", header: "KIND" },
-    Column { field: "Where", header: "WHERE" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "KeptUntil", header: "KEPT UNTIL" },
-    Column { field: "TakenAt", header: "" },
-];
 /// Length of the ids of backups, as `backup ls` prints them.
 const SHORT: usize = 8;
 
@@ -132,21 +122,17 @@ fn listing(
     let mut entries: Vec<Entry> =
         snapshots.iter().filter_map(of_snapshot).chain(kept.iter().map(of_kept)).chain(backups).collect();
     entries.sort_by_key(|entry| Reverse(entry.taken_at));
-    let row = |entry: &Entry| {
-        let kept_until =
-            if entry.kept_until.is_zero() { String::new() } else { zone.format(entry.kept_until) };
-        let values = vec![
-            json!(entry.id),
-            json!(zone.format(entry.taken_at)),
-            json!(entry.kind),
-            json!(entry.place),
-            json!(human::size(entry.size_bytes)),
-            json!(kept_until),
-            json!(entry.taken_at.to_string()),
-        ];
-        Row { shown: None, values }
-    };
-    Listing { columns: COLUMNS, rows: entries.iter().map(row).collect() }
+    Listing::of(&entries)
+        .column("ID", "ID", |entry| &entry.id)
+        .column("When", "WHEN", |entry| zone.format(entry.taken_at))
+        .column("Kind", "KIND", |entry| entry.kind)
+        .column("Where", "WHERE", |entry| &entry.place)
+        .column("Size", "SIZE", |entry| human::size(entry.size_bytes))
+        .column("KeptUntil", "KEPT UNTIL", |entry| {
+            if entry.kept_until.is_zero() { String::new() } else { zone.format(entry.kept_until) }
+        })
+        .field("TakenAt", |entry| entry.taken_at.to_string())
+        .finish()
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! `swarmctl volume ls`: lists volumes.
 
-use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::volume::{LIST, Listed, VolumeFilter};
+use swarm_proto::v1::OwnVolume;
 use swarm_types::id::NodeId;
 use swarm_types::node::Node;
 use swarm_types::time::Timestamp;
@@ -27,26 +27,6 @@ pub struct Args {
     #[arg(short, long)]
     size: bool,
 }
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Driver", header: "DRIVER" },
-    Column { field: "Name", header: "VOLUME NAME" },
-    Column { field: "Nodes", header: "NODES" },
-    Column { field: "Services", header: "SERVICES" },
-    Column { field: "Standby", header: "STANDBY" },
-    Column { field: "Labels", header: "" },
-    Column { field: "Scope", header: "" },
-    // The id for `--quiet`: volumes are identified by their names.
-    Column { field: "ID", header: "" },
-];
-const ON_NODES: &[Column] = &[
-    Column { field: "Node", header: "NODE" },
-    Column { field: "Name", header: "VOLUME NAME" },
-    Column { field: "Size", header: "SIZE" },
-    Column { field: "CreatedAt", header: "CREATED" },
-    Column { field: "Tasks", header: "TASKS" },
-    Column { field: "ID", header: "" },
-];
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let filter = VolumeFilter::new(Filters::from_flags(&args.filter, LIST)?)?;
@@ -77,29 +57,19 @@ fn listing(volumes: &[Known], filter: &VolumeFilter, nodes: &[Node], now: Timest
         let nodes = known.volume.nodes.iter().map(NodeId::as_str);
         filter.fits(&listed(known, nodes.zip(known.nodes.iter().map(String::as_str)).collect()))
     };
-    Listing {
-        columns: COLUMNS,
-        rows: volumes.iter().filter(fits).map(|known| row(known, nodes, now)).collect(),
-    }
-}
-
-fn row(known: &Known, nodes: &[Node], now: Timestamp) -> Row {
-    let standby = output::pretty::standby_copy(&known.volume, nodes, now);
-    let spec = &known.volume.spec;
-    let labels: Vec<_> = spec.annotations.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
-    let nodes = if spec.is_shared() { "(shared)".to_owned() } else { known.nodes().join(",") };
-    let name = &spec.annotations.name;
-    let values = vec![
-        json!(LOCAL),
-        json!(name),
-        json!(nodes),
-        json!(known.services.join(",")),
-        json!(standby),
-        json!(labels.join(",")),
-        json!("swarm"),
-        json!(name),
-    ];
-    Row { shown: None, values }
+    Listing::of(volumes.iter().filter(fits))
+        .column("Driver", "DRIVER", |_| LOCAL)
+        .column("Name", "VOLUME NAME", |known| &known.volume.spec.annotations.name)
+        .column("Nodes", "NODES", |known| {
+            if known.volume.spec.is_shared() { "(shared)".to_owned() } else { known.nodes().join(",") }
+        })
+        .column("Services", "SERVICES", |known| known.services.join(","))
+        .column("Standby", "STANDBY", |known| output::pretty::standby_copy(&known.volume, nodes, now))
+        .field("Labels", |known| human::labels(&known.volume.spec.annotations.labels))
+        .field("Scope", |_| "swarm")
+        // The id for `--quiet`: volumes are identified by their names.
+        .field("ID", |known| &known.volume.spec.annotations.name)
+        .finish()
 }
 
 fn on_nodes(
@@ -120,21 +90,21 @@ fn on_nodes(
                 None => Listed { name: &own.name, labels: &own.labels, is_used, nodes: here },
             };
             if filter.fits(&listed) {
-                let created = Timestamp(own.created_at_ms);
-                let if_read = |text: String| if own.error.is_empty() { text } else { "N/A".to_owned() };
-                let values = vec![
-                    json!(node.name),
-                    json!(own.name),
-                    json!(if_read(human::size(own.size_bytes))),
-                    json!(if_read(human::ago(created, now))),
-                    json!(own.tasks.join(",")),
-                    json!(own.name),
-                ];
-                rows.push(Row { shown: None, values });
+                rows.push((node, own));
             }
         }
     }
-    Listing { columns: ON_NODES, rows }
+    let if_read = |own: &OwnVolume, text: String| if own.error.is_empty() { text } else { "N/A".to_owned() };
+    Listing::of(&rows)
+        .column("Node", "NODE", |(node, _)| &node.name)
+        .column("Name", "VOLUME NAME", |(_, own)| &own.name)
+        .column("Size", "SIZE", |(_, own)| if_read(own, human::size(own.size_bytes)))
+        .column("CreatedAt", "CREATED", |(_, own)| {
+            if_read(own, human::ago(Timestamp(own.created_at_ms), now))
+        })
+        .column("Tasks", "TASKS", |(_, own)| own.tasks.join(","))
+        .field("ID", |(_, own)| &own.name)
+        .finish()
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::StreamExt;
 use http::Method;
-use serde_json::Value;
 use swarm_ctl_base::docker_api::{Body, DockerApi, Route, empty, request, streamed};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
@@ -14,6 +13,7 @@ use swarm_ctl_base::registry::with_login;
 use swarm_ctl_container::{export, terminal};
 use swarm_ctl_flags::trust::TrustFlag;
 use swarm_gateway_model::platform::fits;
+use swarm_gateway_model::summary::ImageSummary;
 use tokio_util::io::ReaderStream;
 
 use super::pull::{Shown, progress};
@@ -117,7 +117,7 @@ fn check(broken: &Broken) -> Outcome {
 
 pub(crate) async fn load(args: LoadArgs, api: &DockerApi) -> Outcome {
     if !args.platform.is_empty() {
-        let node = api.get(Route::new(&["version"])).await?;
+        let node = api.get_raw(Route::new(&["version"])).await?;
         let arch = node["Arch"].as_str().unwrap_or_default();
         if !fits(&args.platform, "linux", arch, "") {
             return Err(Failure::Refused(format!(
@@ -223,10 +223,9 @@ pub(crate) async fn push_tag(
 async fn tags(api: &DockerApi, repository: &str) -> Outcome<Vec<String>> {
     let filter = [format!("reference={repository}")];
     let route = Route::new(&["images", "json"]).filtered(&filter)?;
-    let listed = api.get(route).await?;
-    let images = listed.as_array().into_iter().flatten();
-    let names = images.flat_map(|image| image["RepoTags"].as_array().into_iter().flatten());
-    let tags: Vec<String> = names.filter_map(Value::as_str).map(|name| split(name).1.to_owned()).collect();
+    let images: Vec<ImageSummary> = api.list(route).await?;
+    let names = images.iter().flat_map(|image| &image.repo_tags);
+    let tags: Vec<String> = names.map(|name| split(name).1.to_owned()).collect();
     match tags.is_empty() {
         true => Err(Failure::Refused(format!("An image does not exist locally with the tag: {repository}"))),
         false => Ok(tags),

@@ -1,36 +1,33 @@
 //! `images --tree`: lists each image once, with all its names.
 
-use serde_json::Value;
 use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::{self, human, table};
-
-use super::ls::short;
+use swarm_ctl_container::image_row::short_id;
+use swarm_gateway_model::summary::{ContainerSummary, ImageSummary};
 
 const HEADERS: [&str; 4] = ["IMAGE", "ID", "DISK USAGE", "EXTRA"];
 /// Marks an image that a container needs.
 const IN_USE: &str = "U";
 
 /// Prints images of the API. Requests the containers, because the list of images does not show which are in use.
-pub(super) async fn print(images: &Value, is_whole: bool, api: &DockerApi) -> Outcome {
-    let containers = api.get(Route::new(&["containers", "json"]).with("all", 1)).await?;
+pub(super) async fn print(images: &[ImageSummary], is_whole: bool, api: &DockerApi) -> Outcome {
+    let containers = api.list(Route::new(&["containers", "json"]).with("all", 1)).await?;
     output::text(&text(images, &containers, is_whole));
     Ok(())
 }
 
-fn text(images: &Value, containers: &Value, is_whole: bool) -> String {
+fn text(images: &[ImageSummary], containers: &[ContainerSummary], is_whole: bool) -> String {
     let mut rows = vec![HEADERS.map(str::to_owned).to_vec()];
-    for image in images.as_array().into_iter().flatten() {
-        let names = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let mut names: Vec<&str> = names.collect();
+    for image in images {
+        let mut names: Vec<&str> = image.repo_tags.iter().map(String::as_str).collect();
         let last = names.pop().unwrap_or("<untagged>");
         rows.extend(names.into_iter().map(|name| vec![name.to_owned()]));
-        let mut all = containers.as_array().into_iter().flatten();
-        let is_used = all.any(|container| container["ImageID"] == image["Id"]);
+        let is_used = containers.iter().any(|container| container.image_id == image.id);
         rows.push(vec![
             last.to_owned(),
-            short(image["Id"].as_str().unwrap_or_default(), is_whole).to_owned(),
-            human::size(image["Size"].as_u64().unwrap_or_default()),
+            short_id(&image.id, is_whole).to_owned(),
+            human::size(image.size),
             if is_used { IN_USE.to_owned() } else { String::new() },
         ]);
     }
@@ -40,17 +37,19 @@ fn text(images: &Value, containers: &Value, is_whole: bool) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn an_image_has_all_its_names_above_it() {
-        let images = json!([
-            {"Id": format!("sha256:{}", "0a".repeat(32)), "RepoTags": ["demo:1", "reg:5000/demo:2"], "Size": 4_500_000},
-            {"Id": format!("sha256:{}", "0b".repeat(32)), "RepoTags": [], "Size": 12},
-        ]);
-        let containers = json!([{"ImageID": images[0]["Id"]}]);
+        let image = |digits: &str, names: &[&str], size| ImageSummary {
+            id: format!("sha256:{}", digits.repeat(32)),
+            repo_tags: names.iter().map(ToString::to_string).collect(),
+            size,
+            ..ImageSummary::default()
+        };
+        let images = [image("0a", &["demo:1", "reg:5000/demo:2"], 4_500_000), image("0b", &[], 12)];
+        let containers = [ContainerSummary { image_id: images[0].id.clone(), ..ContainerSummary::default() }];
         expect![[r#"
             IMAGE             ID             DISK USAGE   EXTRA
             demo:1

@@ -13,7 +13,7 @@ mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_ctl_admin::dockerd::answer::Container;
+use swarm_gateway_model::summary::ContainerSummary;
 use swarm_stack::plan::is_of;
 use swarm_types::container::MountKind;
 use swarm_types::data::{DataKind, DataSpec};
@@ -102,7 +102,7 @@ impl PlannedService<'_> {
 
 impl<'a> Plan<'a> {
     /// Returns the service of a container in Docker, if that moves.
-    fn service_of(&self, container: &Container) -> Option<&PlannedService<'a>> {
+    fn service_of(&self, container: &ContainerSummary) -> Option<&PlannedService<'a>> {
         self.services.iter().find(|service| container.service() == Some(&service.old.id))
     }
 

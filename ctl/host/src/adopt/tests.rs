@@ -5,8 +5,9 @@ mod checks;
 
 use expect_test::expect;
 use serde_json::{Value, json};
-use swarm_ctl_admin::dockerd::answer::{self, Container, Image, Mount};
+use swarm_ctl_admin::dockerd::answer::{self, Image};
 use swarm_ctl_admin::dockerd::{HostAnswers, SwarmAnswers};
+use swarm_gateway_model::summary::{ContainerSummary, MountPoint};
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::{Follow, MountKind};
 use swarm_types::node::Node;
@@ -222,10 +223,10 @@ fn too_little_disk_space_is_refused() {
 #[test]
 fn other_writers_of_a_volume_are_refused() {
     let mut case = Case::new();
-    let backup = |is_writable: bool| Container {
+    let backup = |is_writable: bool| ContainerSummary {
         names: vec!["/backup".into()],
-        mounts: vec![Mount { name: "shop_data".into(), is_writable, ..Mount::default() }],
-        ..Container::default()
+        mounts: vec![MountPoint { name: "shop_data".into(), is_writable, ..MountPoint::default() }],
+        ..ContainerSummary::default()
     };
     case.host("w1").docker.containers.push(backup(false));
     case.accepts(&SHOP);

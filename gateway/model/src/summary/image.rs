@@ -1,4 +1,4 @@
-//! An entry of `GET /images/json`.
+//! The entries of `GET /images/json`, of the history of an image, and of a search.
 
 use serde::{Deserialize, Serialize};
 use swarm_proto::v1::ImageInfo;
@@ -46,4 +46,32 @@ impl From<&ImageInfo> for ImageSummary {
             labels: image.labels.clone(),
         }
     }
+}
+
+/// A step of an image's build.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HistoryStep {
+    /// `<missing>` except for the last step.
+    pub id: String,
+    /// Seconds since 1970.
+    pub created: i64,
+    pub created_by: String,
+    pub tags: Option<Vec<String>>,
+    pub size: u64,
+    pub comment: String,
+}
+
+/// A repository that a registry has found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SearchResult {
+    pub name: String,
+    #[serde(default, deserialize_with = "nullable")]
+    pub description: String,
+    #[serde(default)]
+    pub star_count: u64,
+    #[serde(default)]
+    pub is_official: bool,
+    #[serde(default)]
+    pub is_automated: bool,
 }

@@ -28,6 +28,8 @@ fn a_field_that_clients_read_is_required() {
     assert_eq!(required::<PortSummary>(), "PrivatePort Type");
     assert_eq!(required::<MountPoint>(), "Destination RW");
     assert_eq!(required::<ImageSummary>(), "Id RepoTags RepoDigests Created Size Containers");
+    assert_eq!(required::<HistoryStep>(), "Id Created CreatedBy Size Comment");
+    assert_eq!(required::<SearchResult>(), "name");
     assert_eq!(required::<NetworkSummary>(), "Name Id Scope Driver EnableIPv6 Internal Labels");
     assert_eq!(required::<VolumeList>(), "Volumes");
     assert_eq!(required::<VolumeSummary>(), "Driver Labels Mountpoint Name Options Scope");

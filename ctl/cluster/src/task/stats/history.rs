@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::output::listing::{Column, Format, Listing, Row};
+use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{GetUsageHistoryRequest, ListNodesRequest, UsageSeries, UsageStep};
@@ -22,18 +22,6 @@ const MINUTE_MS: u64 = 60_000;
 const CURVE: u64 = 30;
 /// Most steps in JSON.
 const STEPS: u64 = 360;
-
-const COLUMNS: &[Column] = &[
-    Column { field: "Name", header: "NAME" },
-    Column { field: "CPUPerc", header: "CPU %" },
-    Column { field: "CPUPeak", header: "PEAK" },
-    Column { field: "CPUCurve", header: "CPU" },
-    Column { field: "MemPeak", header: "MEM PEAK" },
-    Column { field: "MemCurve", header: "MEMORY" },
-    Column { field: "NetIO", header: "NET I/O" },
-    Column { field: "BlockIO", header: "BLOCK I/O" },
-    Column { field: "Steps", header: "" },
-];
 
 /// Prints the usage since a time: of the slots of the referenced services and tasks, or of all services and nodes.
 pub(super) async fn run(
@@ -136,7 +124,7 @@ fn listing(span: &Span, all: Vec<UsageSeries>, is_by_task: bool) -> Listing {
     let total = |steps: &Steps| steps.values().map(|step| step.cpu_ms).sum::<u64>();
     let mut sums: Vec<_> = sums.into_iter().collect();
     sums.sort_by_key(|(name, steps)| (name.starts_with("node "), std::cmp::Reverse(total(steps))));
-    Listing { columns: COLUMNS, rows: sums.iter().map(|(name, steps)| row(span, name, steps)).collect() }
+    columns(span, &sums)
 }
 
 /// Adds up all values but the length.
@@ -159,16 +147,16 @@ fn percent(cpu_ms: u64, of_ms: u64) -> f64 {
     if of_ms == 0 { 0.0 } else { cpu_ms as f64 * 100.0 / of_ms as f64 }
 }
 
-fn row(span: &Span, name: &str, steps: &Steps) -> Row {
-    let sum = |value: fn(&UsageStep) -> u64| steps.values().map(value).sum::<u64>();
+fn columns(span: &Span, sums: &[(String, Steps)]) -> Listing {
+    type Measure = fn(&UsageStep) -> u64;
+    let cpu: Measure = |one| one.cpu_ms;
+    let memory: Measure = |one| one.memory_bytes;
+    let sum = |steps: &Steps, value: Measure| steps.values().map(value).sum::<u64>();
     let share = |one: &UsageStep| percent(one.cpu_ms, one.length_ms);
-    let highest = |value: fn(&UsageStep) -> u64| steps.values().map(value).max().unwrap_or(0);
-    let cpu: fn(&UsageStep) -> u64 = |one| one.cpu_ms;
-    let memory: fn(&UsageStep) -> u64 = |one| one.memory_bytes;
-    let curve = |value: fn(&UsageStep) -> u64| {
+    let curve = |steps: &Steps, value: Measure| {
         curve(&span.ends().map(|end| steps.get(&end).map(value)).collect::<Vec<_>>())
     };
-    let pair = |a, b| format!("{} / {}", human::size(a), human::size(b));
+    let pair = |steps, a, b| format!("{} / {}", human::size(sum(steps, a)), human::size(sum(steps, b)));
     let json = |(at, one): (&u64, &UsageStep)| -> Value {
         json!({
             "At": Timestamp(*at).to_string(), "CPUPerc": share(one), "MemBytes": one.memory_bytes,
@@ -176,19 +164,25 @@ fn row(span: &Span, name: &str, steps: &Steps) -> Row {
             "ReadBytes": one.read_bytes, "WrittenBytes": one.written_bytes,
         })
     };
-    let (cpu_curve, memory_curve) = (curve(cpu), curve(memory));
-    let values = vec![
-        json!(name),
-        json!(format!("{:.2}%", percent(sum(cpu), sum(|one| one.length_ms)))),
-        json!(format!("{:.2}%", steps.values().map(share).fold(0.0, f64::max))),
-        json!(cpu_curve),
-        json!(human::binary(highest(memory))),
-        json!(memory_curve),
-        json!(pair(sum(|one| one.received_bytes), sum(|one| one.sent_bytes))),
-        json!(pair(sum(|one| one.read_bytes), sum(|one| one.written_bytes))),
-        steps.iter().map(json).collect(),
-    ];
-    Row { values, shown: None }
+    Listing::of(sums)
+        .column("Name", "NAME", |(name, _)| name)
+        .column("CPUPerc", "CPU %", |(_, steps)| {
+            format!("{:.2}%", percent(sum(steps, cpu), sum(steps, |one| one.length_ms)))
+        })
+        .column("CPUPeak", "PEAK", |(_, steps)| {
+            format!("{:.2}%", steps.values().map(share).fold(0.0, f64::max))
+        })
+        .column("CPUCurve", "CPU", |(_, steps)| curve(steps, cpu))
+        .column("MemPeak", "MEM PEAK", |(_, steps)| {
+            human::binary(steps.values().map(memory).max().unwrap_or(0))
+        })
+        .column("MemCurve", "MEMORY", |(_, steps)| curve(steps, memory))
+        .column("NetIO", "NET I/O", |(_, steps)| pair(steps, |one| one.received_bytes, |one| one.sent_bytes))
+        .column("BlockIO", "BLOCK I/O", |(_, steps)| {
+            pair(steps, |one| one.read_bytes, |one| one.written_bytes)
+        })
+        .field("Steps", |(_, steps)| Vec::from_iter(steps.iter().map(json)))
+        .finish()
 }
 
 /// Draws a curve with a letter for each value, relative to the highest one. A value that is not known is a space.

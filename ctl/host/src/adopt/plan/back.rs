@@ -85,8 +85,8 @@ fn of_hosts(
 fn is_on_host(facts: &Facts, hosts: &BTreeSet<String>, mount: &swarm_types::container::Mount) -> bool {
     let MountKind::Volume(settings) = &mount.kind else { return false };
     let known = hosts.iter().find_map(|id| facts.hosts.get(id)?.docker.volume(&mount.source));
-    let options = known.map_or(&settings.options, |volume| &volume.options);
-    !mount.source.is_empty() && !options.contains_key("type")
+    let options = known.map_or(Some(&settings.options), |volume| volume.options.as_ref());
+    !mount.source.is_empty() && !options.is_some_and(|options| options.contains_key("type"))
 }
 
 /// Docker would create a missing volume anew, and empty.

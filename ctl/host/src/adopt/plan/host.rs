@@ -71,7 +71,7 @@ fn images<'a>(facts: &'a Facts, plan: &Plan<'_>) -> BTreeMap<&'a String, u64> {
     let mut all = BTreeMap::new();
     for docker in facts.hosts.values().map(|host| &host.docker) {
         for container in docker.containers.iter().filter(|container| plan.service_of(container).is_some()) {
-            let image = docker.images.iter().find(|image| image.id == container.image);
+            let image = docker.images.iter().find(|image| image.id == container.image_id);
             all.extend(image.map(|image| (&image.id, image.size)));
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_ctl_admin::dockerd::answer::{Container, Mount, Volume};
+use swarm_gateway_model::summary::{ContainerSummary, MountPoint, VolumeSummary};
 use swarm_types::container::{Follow, MountKind, VolumeMount};
 use swarm_types::meta::Annotations;
 use swarm_types::service::Mode;
@@ -104,7 +104,7 @@ fn collect(
 }
 
 /// Returns Docker's description of a volume on each host that has it.
-fn copies<'f>(world: World<'_, 'f>, name: &str) -> BTreeMap<&'f String, &'f Volume> {
+fn copies<'f>(world: World<'_, 'f>, name: &str) -> BTreeMap<&'f String, &'f VolumeSummary> {
     let hosts = world.facts.into_iter().flat_map(|facts| &facts.hosts);
     hosts.filter_map(|(id, host)| Some((id, host.docker.volume(name)?))).collect()
 }
@@ -119,7 +119,11 @@ fn volume(
     // Docker ignores the settings of a mount if the volume exists.
     let existing = usage.hosts.iter().find_map(|host| copies.get(host)).or(copies.values().next());
     let (driver, options, labels) = match existing {
-        Some(old) => (old.driver.clone(), old.options.clone(), old.labels.clone()),
+        Some(old) => (
+            old.driver.clone(),
+            old.options.clone().unwrap_or_default(),
+            old.labels.clone().unwrap_or_default(),
+        ),
         None => (usage.mount.driver.clone(), usage.mount.options.clone(), usage.mount.labels.clone()),
     };
     let annotations = Annotations { name: name.to_owned(), labels };
@@ -221,7 +225,7 @@ fn tie(world: World<'_, '_>, usage: &Usage, volume: &PlannedVolume, plan: &mut P
 /// Returns why a volume cannot be copied or replaced.
 fn other_user(world: World<'_, '_>, volume: &PlannedVolume, plan: &Plan<'_>) -> Option<String> {
     let (facts, name) = (world.facts?, volume.spec.annotations.name.as_str());
-    let writes = |container: &&Container| {
+    let writes = |container: &&ContainerSummary| {
         container.mounts.iter().any(|mount| mount.name == name && mount.is_writable)
             && plan.service_of(container).is_none()
     };
@@ -245,7 +249,7 @@ fn check_anonymous(world: World<'_, '_>, named: &BTreeMap<String, Usage>, plan: 
         for container in &host.docker.containers {
             let Some(service) = plan.service_of(container) else { continue };
             // One that Docker could not measure may have data.
-            let has_data = |mount: &&Mount| {
+            let has_data = |mount: &&MountPoint| {
                 let volume = host.docker.volume(&mount.name).filter(|_| !named.contains_key(&mount.name));
                 volume.is_some_and(|volume| volume.size().map_or(volume.is_plain(), |size| size > 0))
             };

@@ -1,7 +1,7 @@
 //! What both directions check before they stop anything.
 
 use serde_json::{Value, json};
-use swarm_ctl_admin::dockerd::answer::{Container, Mount};
+use swarm_gateway_model::summary::{ContainerSummary, MountPoint};
 use swarm_types::domain::Domain;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::service::Service;
@@ -182,11 +182,11 @@ fn whatever_goes_on_reading_the_files_of_docker_is_named() {
         [("/srv/w1/data/volumes/shop_data/_data", true), ("/srv/w1/data/volumes", true), ("/", false)]
     {
         let mut case = Case::new();
-        let mounts = vec![Mount { source: source.into(), ..Mount::default() }];
-        case.host("w1").docker.containers.push(Container {
+        let mounts = vec![MountPoint { source: source.into(), ..MountPoint::default() }];
+        case.host("w1").docker.containers.push(ContainerSummary {
             names: vec!["/backup".into()],
             mounts,
-            ..Container::default()
+            ..ContainerSummary::default()
         });
         let note = "on w1, container backup continues to read Docker's copy of volume shop_data";
         assert_eq!(case.accepts(&SHOP).contains(note), is_named, "{source}");
