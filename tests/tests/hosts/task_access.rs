@@ -29,6 +29,7 @@ fn tasks_are_reached_from_any_manager() {
     from_its_worker(&hosts);
     slow_reader(&hosts, follower);
     events(&hosts, &leader, follower);
+    twin_lists(&hosts, follower);
     the_end_of_a_task(&hosts, follower);
     a_lost_node(&hosts, follower);
     hosts.end();
@@ -137,6 +138,17 @@ fn looks(h: &Hosts, host: &str) {
     assert_eq!(h.ok(host, "ps --format {{.Names}} --filter name=web"), "web.1\n");
     assert_eq!(h.inspect(host, "inspect web")["Spec"]["Name"], "web");
     assert_eq!(h.inspect(host, "inspect w1")["Description"]["Hostname"], "w1");
+}
+
+/// The command of this task is that of its image, and its port belongs to its service.
+fn twin_lists(h: &Hosts, host: &str) {
+    h.ok(host, "service create -d --name site -p 8080:80 demo:1");
+    h.until_running(host, "site", 1);
+    let flags = "--no-trunc --filter name=site --format '{{.Command}} {{.Ports}}'";
+    let row = h.ok(host, &format!("ps {flags}"));
+    assert!(row.starts_with('"') && row.contains("0.0.0.0:8080->80/tcp"), "{row}");
+    assert_eq!(row, h.ok(host, &format!("container ls {flags}")));
+    h.ok(host, "service rm site");
 }
 
 /// A worker reaches the tasks that it runs itself.

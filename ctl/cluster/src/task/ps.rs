@@ -4,7 +4,9 @@ mod known;
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use swarm_ctl_base::client::{Client, Tasks, standalone, task_name};
+use swarm_ctl_base::docker_api::{DockerApi, Route};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::{Format, Listing};
@@ -13,7 +15,7 @@ use swarm_ctl_base::system;
 use swarm_ctl_container::container_row::{self, ContainerRow};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::{ContainerFilter, LIST, Listed};
-use swarm_gateway_model::summary::PortSummary;
+use swarm_gateway_model::summary::{ContainerSummary, PortSummary};
 use swarm_types::id::TaskId;
 use swarm_types::id::is_prefix;
 use swarm_types::task::Task;
@@ -41,17 +43,17 @@ pub struct Args {
     no_trunc: bool,
 }
 
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
+
 pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outcome {
     let filters = Filters::from_flags(&args.filter, LIST)?;
-    let Tasks { tasks, node_names } = client.tasks(None).await?;
-    let mut known = Known::read(client, &tasks, node_names, &filters).await?;
-    let tasks = selected(tasks, &known, filters, &args)?;
-    if !args.format.quiet {
-        known.read_for_rows(client, &tasks).await?;
-    }
+    let containers = async { Ok(containers(&args, &filters, globals).await) };
+    let (Tasks { tasks, node_names }, containers) = tokio::try_join!(client.tasks(None), containers)?;
+    let known = Known::read(client, &tasks, node_names, &filters).await?;
     let now = system::now();
-    let mut rows: Vec<ContainerRow> =
-        tasks.iter().map(|task| row(task, &known, args.no_trunc, now)).collect();
+    let tasks = selected(tasks, &known, filters, &args)?;
+    let row = |task: &Task| row(task, containers.get(task.id.as_str()), &known, args.no_trunc, now);
+    let mut rows: Vec<ContainerRow> = tasks.iter().map(row).collect();
     if !client.standalone_containers(globals).await.is_empty() {
         let all = args.all || args.last.is_some();
         // Fails if the called node is not a manager and a filter is about the cluster.
@@ -63,6 +65,21 @@ pub(crate) async fn run(args: Args, client: &Client, globals: &Globals) -> Outco
         rows.truncate(args.last.unwrap_or(usize::MAX));
     }
     Ok(listing(&rows).print(&args.format)?)
+}
+
+/// Returns the entries of `container ls` by task id. They have the parts of commands and ports that come from images and
+/// services.
+async fn containers(args: &Args, filters: &Filters, globals: &Globals) -> BTreeMap<String, ContainerSummary> {
+    // Docker's API waits for a leader.
+    if args.format.quiet || globals.stale {
+        return BTreeMap::new();
+    }
+    let all = args.all || args.last.is_some() || filters.has("status") || filters.has("exited");
+    let listed =
+        async { DockerApi::new(globals)?.list(Route::new(&["containers", "json"]).when("all", all)).await };
+    // Older daemons do not serve that API here.
+    let listed: Vec<ContainerSummary> = listed.await.unwrap_or_default();
+    listed.into_iter().map(|one| (one.label(TASK_LABEL).to_owned(), one)).collect()
 }
 
 fn listing(rows: &[ContainerRow]) -> Listing {
@@ -113,10 +130,17 @@ fn state(task: &Task) -> &'static str {
 }
 
 /// Returns the row that `container ls` has for the task's container, with the task's own id, name, state and labels.
-fn row(task: &Task, known: &Known, whole: bool, now: Timestamp) -> ContainerRow {
+/// `listed`: its entry there. Without one, the row has only what the task's spec says.
+fn row(
+    task: &Task,
+    listed: Option<&ContainerSummary>,
+    known: &Known,
+    whole: bool,
+    now: Timestamp,
+) -> ContainerRow {
     let container = known.container(task);
     let opened = &container.container.ports;
-    let mut summary = container.summary(now, "", known.image_config(task));
+    let mut summary = listed.cloned().unwrap_or_else(|| container.summary(now, "", &Value::Null));
     // Ports that the node opened for the task have the notation of `service ps`, which scripts read here too.
     let is_opened = |shown: &PortSummary| {
         opened
@@ -162,11 +186,8 @@ mod tests {
     use std::sync::Arc;
 
     use expect_test::expect;
-    use serde_json::json;
     use swarm_types::meta::Annotations;
-    use swarm_types::network::endpoint::{Port, PublishMode};
     use swarm_types::network::{Attachment, Network};
-    use swarm_types::service::Service;
     use swarm_types::task::ContainerStatus;
     use swarm_types::text::port::publish;
 
@@ -198,7 +219,7 @@ mod tests {
         let filters = Filters::from_flags(&args.filter, LIST).unwrap();
         let tasks = selected(tasks, &known, filters, args).unwrap();
         let rows: Vec<_> =
-            tasks.iter().map(|task| row(task, &known, args.no_trunc, Timestamp(240_000))).collect();
+            tasks.iter().map(|task| row(task, None, &known, args.no_trunc, Timestamp(240_000))).collect();
         listing(&rows).render(&args.format).unwrap()
     }
 
@@ -214,28 +235,26 @@ mod tests {
 
     #[test]
     fn the_command_and_the_ports_are_those_of_container_ls() {
-        let port = |text: &str| publish(text).unwrap()[0];
-        let mut task = Task { service: "s1".into(), ..Task::default() };
-        Arc::make_mut(&mut task.spec).container.image = "demo:1".into();
-        task.status.state = TaskState::Running;
-        let mut known = Known::new(BTreeMap::new());
-        let shown = |task: &Task, known: &Known| {
-            let row = row(task, known, true, Timestamp(0));
+        let mut task = Task::default();
+        let shown = |task: &Task, listed: Option<&ContainerSummary>| {
+            let row = row(task, listed, &Known::default(), true, Timestamp(0));
             format!("{}|{}", row.command, row.ports)
         };
-        assert_eq!(shown(&task, &known), "|", "no node has described the image");
+        assert_eq!(shown(&task, None), "|");
 
-        let config =
-            json!({"Entrypoint": ["init"], "Cmd": ["httpd"], "ExposedPorts": {"80/tcp": {}, "53/udp": {}}});
-        known.image_configs.insert("demo:1".into(), json!({"config": config}));
-        let mut service = Service { id: "s1".into(), ..Service::default() };
-        service.endpoint.ports = vec![port("8080:80")];
-        known.services = Some([(service.id, service)].into());
-        assert_eq!(shown(&task, &known), "\"init httpd\"|0.0.0.0:8080->80/tcp, 53/udp");
+        let port = |published, protocol: &str| PortSummary {
+            ip: "0.0.0.0".into(),
+            private_port: 80,
+            public_port: Some(published),
+            protocol: protocol.into(),
+        };
+        let ports = vec![port(8080, "udp"), port(8080, "tcp")];
+        let listed = ContainerSummary { command: "httpd".into(), ports, ..ContainerSummary::default() };
+        assert_eq!(shown(&task, Some(&listed)), "\"httpd\"|0.0.0.0:8080->80/udp, 0.0.0.0:8080->80/tcp");
 
-        let opened = vec![Port { mode: PublishMode::Host, ..port("5353:53/udp") }];
+        let opened = publish("8080:80/udp").unwrap();
         task.status.container = Some(ContainerStatus { ports: opened, ..ContainerStatus::default() });
-        assert_eq!(shown(&task, &known), "\"init httpd\"|*:5353->53/udp, 0.0.0.0:8080->80/tcp");
+        assert_eq!(shown(&task, Some(&listed)), "\"httpd\"|*:8080->80/udp, 0.0.0.0:8080->80/tcp");
     }
 
     #[test]

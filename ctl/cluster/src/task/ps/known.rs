@@ -4,24 +4,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::Value;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::container::Images;
-use swarm_gateway_model::image::{exposed, parsed};
+use swarm_gateway_model::image::exposed;
 use swarm_gateway_model::task_container::TaskContainer;
 use swarm_proto::v1::{GetImageRequest, ListImagesRequest};
-use swarm_types::id::{NodeId, ServiceId};
+use swarm_types::id::NodeId;
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
-use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
 
 use crate::{network, service};
 
-/// Time limit for a node's answer about an image. Without an answer, a task has only the command and the ports of its spec.
+/// Time limit for a node's answer about an image. Without an answer, only the ports of the task itself count as exposed.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -30,10 +28,7 @@ pub(super) struct Known {
     pub(super) node_names: BTreeMap<String, String>,
     nodes: BTreeMap<NodeId, Node>,
     pub(super) networks: Vec<Network>,
-    /// None until they are read.
-    pub(super) services: Option<BTreeMap<ServiceId, Service>>,
-    /// By the name of the image; null if its node did not answer.
-    pub(super) image_configs: BTreeMap<String, Value>,
+    services: Vec<Service>,
     pub(super) images: Images,
     /// Status of tasks without a container.
     no_container: ContainerStatus,
@@ -60,8 +55,8 @@ impl Known {
         if filters.has("network") && !client.is_worker() {
             known.networks = network::list(client).await?;
         }
-        if filters.has("publish") || filters.has("expose") {
-            known.read_services(client).await?;
+        if (filters.has("publish") || filters.has("expose")) && !client.is_worker() {
+            known.services = service::list(client).await?;
         }
         if filters.values("ancestor").any(may_be_id) {
             // Without an answer, the values are compared with the names of images only.
@@ -70,64 +65,18 @@ impl Known {
             known.images.known = nodes.into_iter().flat_map(|node| node.images).collect();
         }
         if filters.has("expose") {
-            known.read_images(client, tasks).await;
+            known.images.exposed = exposed_ports(client, tasks).await;
         }
         Ok(known)
     }
 
-    /// Reads what the commands and ports of these tasks come from, besides their specs.
-    pub(super) async fn read_for_rows(&mut self, client: &Client, tasks: &[Task]) -> Outcome {
-        if !tasks.is_empty() {
-            self.read_services(client).await?;
-            self.read_images(client, tasks).await;
-        }
-        Ok(())
-    }
-
-    async fn read_services(&mut self, client: &Client) -> Outcome {
-        if self.services.is_none() && !client.is_worker() {
-            let services = service::list(client).await?;
-            self.services = Some(services.into_iter().map(|service| (service.id, service)).collect());
-        }
-        Ok(())
-    }
-
-    /// Requests each image from one node, if possible from one that runs it.
-    async fn read_images(&mut self, client: &Client, tasks: &[Task]) {
-        let mut sources: BTreeMap<&str, &Task> = BTreeMap::new();
-        for task in tasks.iter().filter(|task| !task.node.is_empty()) {
-            let source = sources.entry(&task.spec.container.image).or_insert(task);
-            if task.status.state == TaskState::Running && task.desired_state == TaskState::Running {
-                *source = task;
-            }
-        }
-        sources.retain(|image, _| !self.image_configs.contains_key(*image));
-        let configs = sources.into_iter().map(|(image, task)| async move {
-            let mut node = client.node_api(task.node.as_str());
-            let request = node.get_image(GetImageRequest { image: image.to_owned() });
-            let config = match tokio::time::timeout(PATIENCE, request).await {
-                Ok(Ok(answer)) => answer.into_inner().config,
-                Ok(Err(_)) | Err(_) => Default::default(),
-            };
-            (image, config)
-        });
-        for (image, config) in join_all(configs).await {
-            self.images.exposed.insert(image.to_owned(), exposed(&config));
-            self.image_configs.insert(image.to_owned(), parsed(&config));
-        }
-    }
-
-    pub(super) fn image_config(&self, task: &Task) -> &Value {
-        self.image_configs.get(&task.spec.container.image).unwrap_or(&Value::Null)
-    }
-
-    /// Returns a task as a container, for the filters and its row.
+    /// Returns a task as a container for the filters.
     pub(super) fn container<'a>(&'a self, task: &'a Task) -> TaskContainer<'a> {
         TaskContainer {
             task,
             container: task.status.container.as_ref().unwrap_or(&self.no_container),
             node: self.nodes.get(&task.node),
-            service: self.services.as_ref().and_then(|all| all.get(&task.service)),
+            service: self.services.iter().find(|service| service.id == task.service),
             networks: &self.networks,
             standalone: None,
         }
@@ -138,4 +87,21 @@ impl Known {
 fn may_be_id(text: &str) -> bool {
     let id = text.strip_prefix("sha256:").unwrap_or(text);
     id.len() >= 4 && id.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
+/// Returns the exposed ports of the tasks' images by name of the image. Requests each image from one node.
+async fn exposed_ports(client: &Client, tasks: &[Task]) -> BTreeMap<String, Vec<String>> {
+    let placed = tasks.iter().filter(|task| !task.node.is_empty());
+    let by_image: BTreeMap<&str, &Task> =
+        placed.map(|task| (task.spec.container.image.as_str(), task)).collect();
+    let ports = by_image.into_iter().map(|(image, task)| async move {
+        let mut node = client.node_api(task.node.as_str());
+        let request = node.get_image(GetImageRequest { image: image.to_owned() });
+        let ports = match tokio::time::timeout(PATIENCE, request).await {
+            Ok(Ok(answer)) => exposed(&answer.into_inner().config),
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        };
+        (image.to_owned(), ports)
+    });
+    join_all(ports).await.into_iter().collect()
 }
