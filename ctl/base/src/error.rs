@@ -143,6 +143,12 @@ impl From<crate::output::template::TemplateError> for Failure {
 /// at the end.
 pub struct Several(bool);
 
+impl Default for Several {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Several {
     pub fn new() -> Self {
         Several(false)

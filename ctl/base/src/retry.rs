@@ -26,6 +26,12 @@ pub enum Next<T> {
     Broken,
 }
 
+impl<T> Default for Follower<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<T> Follower<T> {
     pub fn new() -> Self {
         Follower { retry: Retry::new(), stream: None }
@@ -66,6 +72,12 @@ pub struct Retry {
     /// Time of the first failure since a stream worked.
     failing_since: Option<Instant>,
     attempt_began: Instant,
+}
+
+impl Default for Retry {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Retry {

@@ -108,7 +108,7 @@ async fn print(mut from_program: impl AsyncRead + Unpin, has_terminal: bool) -> 
             continue;
         }
         frames.add(&buffer[..length]);
-        while let Some((is_error, bytes)) = frames.next() {
+        while let Some((is_error, bytes)) = frames.pop() {
             if is_error { output::error_bytes(&bytes) } else { output::bytes(&bytes) }
         }
     }

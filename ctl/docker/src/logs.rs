@@ -95,7 +95,7 @@ pub async fn read(api: &DockerApi, route: Route, each: &mut dyn FnMut(bool, &[u8
             continue;
         }
         frames.add(&piece);
-        while let Some((is_error, bytes)) = frames.next() {
+        while let Some((is_error, bytes)) = frames.pop() {
             each(is_error, &bytes);
         }
     }

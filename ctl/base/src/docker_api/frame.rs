@@ -14,7 +14,7 @@ impl Frames {
     }
 
     /// Returns the next complete frame: true for standard error, and the bytes.
-    pub fn next(&mut self) -> Option<(bool, Vec<u8>)> {
+    pub fn pop(&mut self) -> Option<(bool, Vec<u8>)> {
         let header = self.0.get(..Self::HEADER)?;
         let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
         let end = Self::HEADER + usize::try_from(length).ok()?;
@@ -37,7 +37,7 @@ mod tests {
             let (mut frames, mut found) = (Frames::default(), Vec::new());
             for piece in sent.chunks(length) {
                 frames.add(piece);
-                found.extend(std::iter::from_fn(|| frames.next()));
+                found.extend(std::iter::from_fn(|| frames.pop()));
             }
             assert_eq!(found, [(false, b"hi".to_vec()), (true, b"!".to_vec()), (false, vec![])]);
         }

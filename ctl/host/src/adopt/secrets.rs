@@ -147,7 +147,7 @@ async fn read(daemon: &Docker, container: &str, id: &str) -> Outcome<Vec<u8>> {
     stream.read_to_end(&mut received).await.map_err(|e| Failure::io(format!("read secret {id}"), &e))?;
     frames.add(&received);
     let mut framed = 0;
-    while let Some((is_error, piece)) = frames.next() {
+    while let Some((is_error, piece)) = frames.pop() {
         framed += Frames::HEADER + piece.len();
         content.extend(if is_error { Vec::new() } else { piece });
     }
