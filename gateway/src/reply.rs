@@ -33,7 +33,7 @@ pub(crate) fn json(value: &Value) -> Reply {
     typed(value)
 }
 
-/// Does the same as [`json`] for a typed response.
+/// Does the same as [`json()`] for a typed response.
 pub(crate) fn typed(response: &impl Serialize) -> Reply {
     // `to_string` would pass each token through a formatter.
     with(StatusCode::OK, "application/json", serde_json::to_vec(response).expect("all keys are strings"))
