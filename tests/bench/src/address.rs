@@ -48,9 +48,10 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let flags = format!("--name web --constraint node.hostname=={SERVER} -p {PORT}:80 --domain app.test");
     bench.ctl(&format!("service create -q {flags} {} {}", image_name(), web_server::ARGS.join(" ")))?;
     let (rounds, mut rows) = (u32::try_from(order.times(7, 2))?, Vec::new());
-    for (is_leader, name) in
-        [(false, "floating address: power loss -> new connections"), (true, "  of the leader")]
-    {
+    for (is_leader, name) in [
+        (false, "a floating address answers after its holder loses power"),
+        (true, "the same if that is the leader"),
+    ] {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for round in 0..rounds {
             let victim = if is_leader { bench.rig.leader().await? } else { "w1".to_owned() };
@@ -67,14 +68,18 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let (times, failed) =
         block_in_place(|| (0..rounds).map(|_| bench.drain()).collect::<Result<(Vec<_>, Vec<_>)>>())?;
     rows.push(
-        Row::new("  drain -> active on another node", Unit::Seconds, Sample::of(times))
-            .target(Target::AtMost(0.5)),
+        Row::new("a floating address is active after a drain", Unit::Seconds, Sample::of(times))
+            .target(Target::AtMost(0.5))
+            .diagnostic(),
     );
-    rows.push(Row::new("  connections that fail in a drain", Unit::Count, Sample::of(failed)));
+    rows.push(
+        Row::new("connections to it that fail in a drain", Unit::Count, Sample::of(failed)).diagnostic(),
+    );
     let failed = Sample::one(block_in_place(|| bench.upgrade(&order.programs))?);
     rows.push(
-        Row::new("  connections that fail in an upgrade of all nodes", Unit::Count, failed)
-            .target(Target::AtMost(0.0)),
+        Row::new("connections to it that fail in an upgrade of all nodes", Unit::Count, failed)
+            .target(Target::AtMost(0.0))
+            .diagnostic(),
     );
     Ok(rows)
 }

@@ -29,33 +29,38 @@ const REST: Duration = Duration::from_secs(30);
 /// Time for the cluster to settle. Twice that is more than four heartbeats of the largest one.
 const AFTERMATH: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_secs(400);
+const LEADER_MEMORY: Target = Target::AtMost(2048.0);
 /// Memory in MiB that a run leaves to the machine.
 const RESERVE: f64 = 6144.0;
 
 /// Measures each size with services on networks of their own.
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
+    Box::pin(measure(order, &STEPS[..order.times(STEPS.len(), 1)], false)).await
+}
+
+/// Measures one size with a published port for each service, which every node forwards.
+pub(crate) async fn with_ports(order: &Order) -> Result<Vec<Row>> {
+    Box::pin(measure(order, &[order.times(STEPS[1], STEPS[0])], true)).await
+}
+
+async fn measure(order: &Order, steps: &[usize], has_ports: bool) -> Result<Vec<Row>> {
     let steps = match std::env::var(STEPS_VARIABLE) {
         Ok(list) => list.split(',').map(str::parse).collect::<Result<_, _>>().context(STEPS_VARIABLE)?,
-        Err(_) => STEPS[..order.times(STEPS.len(), 1)].to_vec(),
+        Err(_) => steps.to_vec(),
     };
     let (mut rows, mut first) = (Vec::new(), None);
     for agents in steps {
-        let mut step = Step::begin(order, agents, false).await?;
-        let per_task = Box::pin(step.measure()).await?;
-        let (base, ours) = (*first.get_or_insert(per_task), Sample::one(per_task));
-        let row = Row::new(step.name("managers' CPU for each task"), Unit::CpuMicroseconds, ours);
+        let mut step = Step::begin(order, agents, has_ports).await?;
+        let per_task = Box::pin(step.deploy()).await?;
+        let base = Peer::Now("first step", Sample::one(*first.get_or_insert(per_task)));
+        let cost = row("CPU of the three managers for each task", Unit::CpuMicroseconds, per_task);
+        step.push(cost.peer(base).target(Target::RatioAtMost(2.0)));
+        step.rest().await?;
+        Box::pin(step.lose_leader()).await?;
+        Box::pin(step.lose_agents()).await?;
         rows.append(&mut step.rows);
-        rows.push(row.peer(Peer::Now("first step", Sample::one(base))).target(Target::RatioAtMost(2.0)));
     }
     Ok(rows)
-}
-
-/// Measures the smallest size with a published port for each service, so that every node learns every task.
-pub(crate) async fn with_ports(order: &Order) -> Result<Vec<Row>> {
-    let mut step = Step::begin(order, STEPS[0], true).await?;
-    let per_task = Box::pin(step.measure()).await?;
-    step.add("managers' CPU for each task", Unit::CpuMicroseconds, per_task, None);
-    Ok(step.rows)
 }
 
 /// One cluster and its results. The fields are dropped in this order.
@@ -88,19 +93,11 @@ impl Step {
         let leaving = Some(Fleet::start(&rig, &tokens, 0..lost).await?);
         let mut step = Step { staying, leaving, rig, workload, agents, rows: Vec::new() };
         step.until_connected("").await?;
-        step.add("joined and connected", Unit::Seconds, began.elapsed().as_secs_f64(), None);
+        step.push(seconds("until all agents have joined", began).diagnostic());
         Ok(step)
     }
 
-    /// Runs all phases, and returns the managers' CPU microseconds for each task.
-    async fn measure(&mut self) -> Result<f64> {
-        let per_task = Box::pin(self.deploy()).await?;
-        self.rest().await?;
-        Box::pin(self.lose_leader()).await?;
-        Box::pin(self.lose_agents()).await?;
-        Ok(per_task)
-    }
-
+    /// Deploys all services, and returns the managers' CPU microseconds for each task.
     async fn deploy(&mut self) -> Result<f64> {
         let api = self.rig.api(&self.leader().await?.0);
         let nodes = states(&api).await?;
@@ -110,29 +107,25 @@ impl Step {
             self.workload.until_running(&api).await
         };
         let latencies = workload::probe_during(&api, Box::pin(all_run)).await?;
-        let (seconds, tasks) = (began.elapsed().as_secs_f64(), self.workload.tasks());
+        self.push(seconds("until all tasks run", began).target(Target::AtMost(120.0)));
         let (managers, usage) = (self.managers_cpu()? - managers, self.usage().await?);
-        self.add(&format!("until {tasks} tasks run"), Unit::Seconds, seconds, Some(120.0));
-        for (name, sample) in ["scaling", "inspecting"].into_iter().zip(latencies) {
-            let row =
-                Row::new(self.name(&format!("{name} one service meanwhile, p99")), Unit::Seconds, sample);
-            self.push(row.p99().target(Target::AtMost(1.0)));
-        }
+        let [scaling, inspecting] = latencies;
+        let latency = |name: &str, sample| {
+            let row = Row::new(format!("{name} another service meanwhile, p99"), Unit::Seconds, sample);
+            row.p99().target(Target::AtMost(1.0))
+        };
+        self.push(latency("scaling", scaling));
+        self.push(latency("inspecting", inspecting).diagnostic());
         let changed = states(&api).await?.difference(&nodes).count();
-        self.add("living nodes given up meanwhile", Unit::Count, changed as f64, Some(0.0));
-        self.add("CPU of the three managers meanwhile", Unit::CpuSeconds, managers, None);
-        self.add("CPU of all agents meanwhile", Unit::CpuSeconds, usage.cpu_s - agents, None);
-        self.add("memory of all agents", Unit::MiB, usage.memory_mib, None);
+        self.push(none("living nodes given up in the deploy", changed).diagnostic());
+        self.push(row("CPU of all agents", Unit::CpuSeconds, usage.cpu_s - agents).diagnostic());
+        self.push(row("memory of all agents", Unit::MiB, usage.memory_mib).diagnostic());
         if let Some(worker) = self.rig.cluster.daemon_pid("w1") {
-            self.add(
-                "CPU of a real worker's daemon so far",
-                Unit::CpuSeconds,
-                cpu::of_process(worker)?,
-                None,
-            );
-            self.add("memory of that daemon", Unit::MiB, cpu::memory(worker, "Rss")?, None);
+            let (cpu, memory) = (cpu::of_process(worker)?, cpu::memory(worker, "Rss")?);
+            self.push(row("CPU of a real worker's daemon", Unit::CpuSeconds, cpu).diagnostic());
+            self.push(row("memory of a real worker's daemon", Unit::MiB, memory));
         }
-        Ok(managers * 1e6 / tasks as f64)
+        Ok(managers * 1e6 / self.workload.tasks() as f64)
     }
 
     async fn rest(&mut self) -> Result<()> {
@@ -141,14 +134,13 @@ impl Step {
         let follower =
             self.rig.managers().into_iter().find(|host| *host != leader).context("find a follower")?;
         let pids = [self.pid(&leader)?, self.pid(&follower)?];
-        let before = [cpu::of_process(pids[0])?, cpu::of_process(pids[1])?];
+        let before = cpu::of_process(pids[0])?;
         sleep(REST).await;
-        for (at, name, targets) in [(0, "the leader", Some((50.0, 2048.0))), (1, "a follower", None)] {
-            let percent = (cpu::of_process(pids[at])? - before[at]) / REST.as_secs_f64() * 100.0;
-            self.add(&format!("{name} at rest, CPU"), Unit::Percent, percent, targets.map(|both| both.0));
-            let memory = cpu::memory(pids[at], "Rss")?;
-            self.add(&format!("{name} at rest, memory"), Unit::MiB, memory, targets.map(|both| both.1));
-        }
+        let percent = (cpu::of_process(pids[0])? - before) / REST.as_secs_f64() * 100.0;
+        self.push(row("CPU of the leader at rest", Unit::Percent, percent).target(Target::AtMost(50.0)));
+        let [leader, follower] = [cpu::memory(pids[0], "Rss")?, cpu::memory(pids[1], "Rss")?];
+        self.push(row("memory of the leader", Unit::MiB, leader).target(LEADER_MEMORY));
+        self.push(row("memory of a follower", Unit::MiB, follower));
         Ok(())
     }
 
@@ -157,19 +149,23 @@ impl Step {
         let api = self.other_than(&leader)?;
         let (tasks, nodes) = (self.workload.task_ids(&api).await?, states(&api).await?);
         let (rig, began) = (&self.rig, Instant::now());
-        let gap =
-            failover::gap(rig, &leader, 0, || rig.cluster.kill(&leader).context("kill the leader")).await?;
-        self.add("leader killed -> writes resume", Unit::Seconds, gap.as_secs_f64(), Some(3.0));
+        // Without the cut, the kernel would close the connections, and the agents would notice the loss at once.
+        let lose_power =
+            || rig.cluster.cut(&leader).and_then(|()| rig.cluster.kill(&leader)).context("kill the leader");
+        let gap = failover::gap(rig, &leader, 0, lose_power).await?.as_secs_f64();
+        let resumed = row("the leader loses power: until writes resume", Unit::Seconds, gap);
+        self.push(resumed.target(Target::AtMost(3.0)));
         self.until_connected(&addr).await?;
-        self.add("leader killed -> all agents connected", Unit::Seconds, began.elapsed().as_secs_f64(), None);
+        self.push(seconds("until all agents are connected again", began));
         sleep(AFTERMATH * 2).await;
         let changed = states(&api).await?.difference(&nodes).count();
-        self.add("leader killed -> living nodes given up", Unit::Count, changed as f64, Some(0.0));
+        self.push(none("living nodes given up", changed));
         let new = self.workload.task_ids(&api).await?.difference(&tasks).count();
-        self.add("leader killed -> tasks replaced", Unit::Count, new as f64, Some(0.0));
+        self.push(none("tasks replaced", new));
         let memory = cpu::memory(self.pid(&self.leader().await?.0)?, "Rss")?;
-        self.add("leader killed -> memory of the next one", Unit::MiB, memory, None);
+        self.push(row("memory of the next leader", Unit::MiB, memory).target(LEADER_MEMORY).diagnostic());
         self.rig.cluster.start(&leader).with_context(|| format!("start {leader}"))?;
+        self.rig.cluster.heal(&leader).with_context(|| format!("connect {leader}"))?;
         // Nodes that were late for the new leader count as an overload for 16 heartbeats, in which others are given up slowly.
         sleep(AFTERMATH + Duration::from_millis(16 * self.agents as u64)).await;
         self.workload.until_running(&api).await
@@ -177,20 +173,15 @@ impl Step {
 
     async fn lose_agents(&mut self) -> Result<()> {
         let api = self.rig.api(&self.leader().await?.0);
-        let (began, lost) = (Instant::now(), self.agents / 10);
+        let began = Instant::now();
         drop(self.leaving.take());
         // The agents are asked, because the managers count the lost tasks as running until they give up the nodes.
         while self.staying.status("").await?.containers < self.workload.tasks() {
             pause(began, "the tasks of the lost agents").await?;
         }
         self.workload.until_running(&api).await?;
-        let seconds = began.elapsed().as_secs_f64();
-        self.add(
-            &format!("{lost} agents lost -> their tasks run elsewhere"),
-            Unit::Seconds,
-            seconds,
-            Some(30.0),
-        );
+        let row = seconds("a tenth of the agents is lost: until their tasks run", began);
+        self.push(row.target(Target::AtMost(30.0)));
         Ok(())
     }
 
@@ -242,20 +233,26 @@ impl Step {
         self.rig.managers().iter().map(|host| cpu::of_process(self.pid(host)?)).sum()
     }
 
-    fn name(&self, what: &str) -> String {
-        format!("{} agents{}: {what}", self.agents, if self.workload.has_ports { " with ports" } else { "" })
-    }
-
-    fn add(&mut self, what: &str, unit: Unit, value: f64, most: Option<f64>) {
-        let target = most.map_or(Target::None, Target::AtMost);
-        self.push(Row::new(self.name(what), unit, Sample::one(value)).target(target));
-    }
-
     /// Prints the row at once, because a step takes minutes.
     fn push(&mut self, row: Row) {
+        let ports = if self.workload.has_ports { ", with ports" } else { "" };
+        let row = row.column(format!("{} agents{ports}", self.agents));
         eprintln!("   ... {}", row.line());
         self.rows.push(row);
     }
+}
+
+fn row(name: &str, unit: Unit, value: f64) -> Row {
+    Row::new(name, unit, Sample::one(value))
+}
+
+fn seconds(name: &str, since: Instant) -> Row {
+    row(name, Unit::Seconds, since.elapsed().as_secs_f64())
+}
+
+/// Returns the row of a count that must be zero.
+fn none(name: &str, count: usize) -> Row {
+    row(name, Unit::Count, count as f64).target(Target::AtMost(0.0))
 }
 
 /// Keeps tasks off a real node.

@@ -66,7 +66,7 @@ pub(super) fn turns(
 }
 
 pub(super) fn row(name: &str, (ours, theirs): (Vec<f64>, Vec<f64>), target: Target) -> Row {
-    let peer = if theirs.is_empty() { Peer::None } else { Peer::in_turns("docker", &ours, &theirs) };
+    let peer = if theirs.is_empty() { Peer::None } else { Peer::in_turns("Docker", &ours, &theirs) };
     Row::new(name, Unit::Milliseconds, Sample::of(ours)).peer(peer).target(target)
 }
 
@@ -98,8 +98,8 @@ pub(crate) async fn api(order: &Order) -> Result<Vec<Row>> {
         for words in [&["service", "ls"][..], &["ps"]] {
             let peer = theirs.as_ref().map(|socket| || timed(&mut docker(socket, words)));
             let took = turns(order.times(20, 5), || timed(&mut docker(&socket, words)), peer)?;
-            let name = format!("docker {}, {SERVICES} services", words.join(" "));
-            rows.push(row(&name, took, Target::RatioAtMost(0.5)));
+            let name = format!("`docker {}` with {SERVICES} services", words.join(" "));
+            rows.push(row(&name, took, Target::RatioAtMost(0.5)).detail());
         }
         // The client's own start takes most of that time: measure the answers alone too.
         for path in ["/services?status=true", "/containers/json"] {
@@ -107,7 +107,7 @@ pub(crate) async fn api(order: &Order) -> Result<Vec<Row>> {
             let mut peer = theirs.as_ref().map(|socket| Connection::open(socket)).transpose()?;
             let peer = peer.as_mut().map(|peer| || answered(peer, path));
             let took = turns(order.times(100, 20), || answered(&mut ours, path), peer)?;
-            rows.push(row(&format!("  answer to GET {path}"), took, Target::RatioAtMost(0.5)));
+            rows.push(row(&format!("`GET {path}`"), took, Target::RatioAtMost(0.5)).detail());
         }
         Ok(rows)
     })
@@ -147,14 +147,16 @@ pub(crate) async fn reach(order: &Order) -> Result<Vec<Row>> {
         let exec_true = turns(times, || exec(&here), theirs)?;
         Ok(vec![
             Row::new(
-                "exec on another host, above the same on this one",
+                "`exec` on another host, above the same on this one",
                 Unit::Milliseconds,
                 Sample::of(above),
             )
-            .target(Target::AtMost(50.0)),
-            row("exec true on this host", exec_true, Target::RatioAtMost(0.3)),
-            Row::new("stats of 100 containers", Unit::Percent, Sample::one(stats(order, &rig)?))
-                .target(Target::AtMost(1.0)),
+            .target(Target::AtMost(50.0))
+            .diagnostic(),
+            row("`exec` of `true`", exec_true, Target::RatioAtMost(0.3)).detail(),
+            Row::new("CPU for `stats` of 100 containers", Unit::Percent, Sample::one(stats(order, &rig)?))
+                .target(Target::AtMost(1.0))
+                .diagnostic(),
         ])
     })
 }
@@ -206,8 +208,8 @@ pub(crate) async fn stack(order: &Order) -> Result<Vec<Row>> {
             }
         });
         let took = turns(order.times(5, 2), ours, theirs)?;
-        let name = format!("stack deploy, {STACK} services submitted");
-        Ok(vec![row(&name, took, Target::AtMost(300.0))])
+        let name = format!("`stack deploy` of {STACK} services, until submitted");
+        Ok(vec![row(&name, took, Target::AtMost(300.0)).detail()])
     })
 }
 

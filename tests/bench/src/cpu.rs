@@ -35,6 +35,18 @@ pub(crate) fn processes(path: &str) -> Vec<i32> {
     found
 }
 
+/// Returns a process, its children, theirs, and so on.
+pub(crate) fn with_descendants(pid: i32) -> Vec<i32> {
+    let parent = |pid: i32| {
+        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        text.rsplit(") ").next()?.split(' ').nth(1)?.parse::<i32>().ok()
+    };
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    pids.filter(|one| std::iter::successors(Some(*one), |one| parent(*one)).any(|above| above == pid))
+        .collect()
+}
+
 /// Returns the CPU seconds that a process has used.
 pub(crate) fn of_process(pid: i32) -> Result<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("look at {pid}"))?;

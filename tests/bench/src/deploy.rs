@@ -22,15 +22,17 @@ const SERVICES: usize = 25;
 
 /// Rows in the order in which [`Side::round`] measures them.
 const ROWS: [&str; 7] = [
-    "100 web servers answer, on the default bridge",
-    "100 web servers answer, on an overlay network",
-    "100 web servers answer, with a published port",
-    "  on an overlay network, right after the removal of those",
-    "stack of 25 services with 4 tasks and a port each: first deploy",
-    "  second deploy, without a change",
-    "  deploy that replaces all tasks",
+    "start 100 web servers on the default bridge",
+    "start 100 web servers on an overlay network",
+    "start 100 web servers with a published port",
+    "start 100 web servers right after removing 100",
+    "deploy a stack of 25 services with four tasks and a port each",
+    "deploy that stack unchanged",
+    "replace all tasks of that stack",
 ];
 
+/// Positions of the rows that the manual leaves out.
+const DETAILS: [usize; 2] = [0, 3];
 /// Position of the row with an overlay network, which also has a target in seconds.
 const OVERLAY: usize = 1;
 /// Position of the deploy without a change, most of whose time is that of the client.
@@ -64,7 +66,7 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         }
         let [overlay, _] = rows(OVERLAY, &ours, &[]);
         let all = (0..ROWS.len()).flat_map(|n| rows(n, &ours, &theirs));
-        Ok(all.chain([overlay.target(Target::AtMost(1.5))]).collect())
+        Ok(all.chain([overlay.target(Target::AtMost(1.5)).diagnostic()]).collect())
     })
 }
 
@@ -72,14 +74,13 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
 fn rows(n: usize, ours: &[Vec<Cost>], theirs: &[Vec<Cost>]) -> [Row; 2] {
     let row = |name: &str, unit, value: fn(Cost) -> f64| {
         let sample = |rounds: &[Vec<Cost>]| Sample::of(rounds.iter().map(|round| value(round[n])).collect());
-        let peer = if theirs.is_empty() { Peer::None } else { Peer::Now("docker", sample(theirs)) };
+        let peer = if theirs.is_empty() { Peer::None } else { Peer::Now("Docker", sample(theirs)) };
         Row::new(name, unit, sample(ours)).peer(peer)
     };
     let ratio = if n == UNCHANGED { 1.0 } else { 0.2 };
-    [
-        row(ROWS[n], Unit::Seconds, |cost| cost.wall_s).target(Target::RatioAtMost(ratio)),
-        row("    CPU of all hosts", Unit::CpuSeconds, |cost| cost.cpu_s),
-    ]
+    let time = row(ROWS[n], Unit::Seconds, |cost| cost.wall_s).target(Target::RatioAtMost(ratio));
+    let cpu = row(&format!("CPU of all hosts to {}", ROWS[n]), Unit::CpuSeconds, |cost| cost.cpu_s);
+    [if DETAILS.contains(&n) { time.detail() } else { time }, cpu.detail()]
 }
 
 impl Side<'_> {

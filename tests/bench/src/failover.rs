@@ -26,6 +26,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Time for which writes continue after the first accepted one, to detect a second gap.
 const AFTER: Duration = Duration::from_millis(1500);
 const LIMIT: Duration = Duration::from_secs(60);
+const RESUMED: &str = "writes resume after the leader loses power";
 
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let rig = Rig::up(order, 1).await?;
@@ -49,17 +50,18 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let lost = Sample::of(lost);
     let (etcd, docker) = if order.peers {
         let etcd = etcd::failover(order.times(3, 1)).await?;
-        (Peer::Now("etcd", etcd), Peer::Now("docker", docker::failover(order).await?))
+        (Peer::Now("etcd", etcd), Peer::Now("Docker", docker::failover(order).await?))
     } else {
-        (Peer::Earlier("etcd", 1.74), Peer::Earlier("docker", 10.7))
+        (Peer::None, Peer::None)
     };
     Ok(vec![
-        Row::new("leader killed -> next write accepted, p50", Unit::Seconds, lost.clone()).peer(etcd),
-        Row::new("leader killed -> next write accepted, p99", Unit::Seconds, lost)
+        Row::new(RESUMED, Unit::Seconds, lost.clone()).peer(docker),
+        Row::new(RESUMED, Unit::Seconds, lost.clone()).peer(etcd),
+        Row::new(format!("{RESUMED}, p99"), Unit::Seconds, lost)
             .p99()
-            .peer(docker)
-            .target(Target::AtMost(1.5)),
-        Row::new("leader stopped -> next write accepted", Unit::Milliseconds, Sample::of(handed))
+            .target(Target::AtMost(1.5))
+            .diagnostic(),
+        Row::new("writes resume after the leader is stopped", Unit::Milliseconds, Sample::of(handed))
             .target(Target::AtMost(200.0)),
     ])
 }

@@ -1,5 +1,5 @@
 //! Requests by HTTPS through the proxy of a node, nginx, haproxy, Caddy and Traefik, in turns, to the same server. All of them
-//! run on the loopback interface, with one log line for each request.
+//! run on the loopback interface, with TLS 1.3, a thread or process for each CPU, and one log line for each request.
 
 mod installed;
 mod load;
@@ -33,9 +33,9 @@ struct Case {
 }
 
 const CASES: [Case; 3] = [
-    Case { name: "HTTPS request of 1 kB, kept connection", kind: Kind::Kept, path: "/1k" },
-    Case { name: "HTTPS request of 1 kB, new connection", kind: Kind::New, path: "/1k" },
-    Case { name: "HTTPS request of 1 MB, kept connection", kind: Kind::Kept, path: "/1m" },
+    Case { name: "an HTTPS request of 1 kB", kind: Kind::Kept, path: "/1k" },
+    Case { name: "an HTTPS request of 1 kB on a new connection", kind: Kind::New, path: "/1k" },
+    Case { name: "an HTTPS request of 1 MB", kind: Kind::Kept, path: "/1m" },
 ];
 
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
@@ -87,10 +87,10 @@ async fn costs(order: &Order, proxies: &Proxies, case: &Case) -> Result<Vec<Row>
     let mut rates = Vec::new();
     for _ in 0..order.times(5, 2) {
         for (proxy, costs) in proxies.all.iter().zip(&mut costs) {
-            let before = cpu::of_process(proxy.pid)?;
+            let before = proxy.sum(cpu::of_process)?;
             let measured = Load::to(proxy.addr, &proxies.root).run(case.kind, case.path, TURN, None).await;
             let measured = measured.with_context(|| format!("through {}", proxy.name))?;
-            let used = cpu::of_process(proxy.pid)? - before;
+            let used = proxy.sum(cpu::of_process)? - before;
             costs.push(used * 1e6 / measured.count());
             if proxy.name == NAME {
                 rates.push(measured.count() / measured.seconds);
@@ -99,10 +99,10 @@ async fn costs(order: &Order, proxies: &Proxies, case: &Case) -> Result<Vec<Row>
     }
     let ours = &costs[0];
     let mut rows = compared(proxies, &costs, Target::RatioAtMost(1.0), |peer, theirs| {
-        let row = Row::new(format!("{}: CPU", case.name), Unit::CpuMicroseconds, Sample::of(ours.clone()));
+        let row = Row::new(format!("CPU of {}", case.name), Unit::CpuMicroseconds, Sample::of(ours.clone()));
         row.peer(Peer::in_turns(peer, ours, theirs))
     });
-    rows.push(Row::new(format!("{}: rate", case.name), Unit::PerSecond, Sample::of(rates)));
+    rows.push(Row::new(format!("rate of {}", case.name), Unit::PerSecond, Sample::of(rates)).diagnostic());
     Ok(rows)
 }
 
@@ -120,8 +120,12 @@ async fn latencies(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
         }
     }
     Ok(compared(proxies, &added, Target::AtMost(1.0), |peer, theirs| {
-        let row = Row::new("added latency at 3000/s, p99", Unit::Milliseconds, Sample::of(added[0].clone()));
-        row.peer(Peer::Now(peer, Sample::of(theirs.to_vec())))
+        let row = Row::new(
+            "latency that HTTPS adds at 3000/s, p99",
+            Unit::Milliseconds,
+            Sample::of(added[0].clone()),
+        );
+        row.peer(Peer::Now(peer, Sample::of(theirs.to_vec()))).detail()
     }))
 }
 
@@ -129,19 +133,19 @@ async fn latencies(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
 async fn idle(order: &Order, proxies: &Proxies) -> Result<Vec<Row>> {
     let count = order.times(10_000, 2000);
     let memory = async |proxy: &Proxy| -> Result<[f64; 2]> {
-        let before = cpu::memory(proxy.pid, "Pss")?;
+        let before = proxy.sum(|pid| cpu::memory(pid, "Pss"))?;
         let load = Load::to(proxy.addr, &proxies.root);
         let mut open = load.open(count).await.with_context(|| format!("through {}", proxy.name))?;
-        let unused = cpu::memory(proxy.pid, "Pss")? - before;
+        let unused = proxy.sum(|pid| cpu::memory(pid, "Pss"))? - before;
         load::request_each(&mut open, "/1k").await.with_context(|| format!("through {}", proxy.name))?;
-        Ok([unused, cpu::memory(proxy.pid, "Pss")? - before])
+        Ok([unused, proxy.sum(|pid| cpu::memory(pid, "Pss"))? - before])
     };
     let (ours, nginx) = (memory(&proxies.all[0]).await?, memory(&proxies.all[1]).await?);
     let rows = ["without a request", "after a request"].into_iter().zip(ours.into_iter().zip(nginx));
     let row = |(since, (ours, nginx))| {
-        let name = format!("memory of {count} idle connections {since}");
+        let name = format!("memory of {count} idle HTTPS connections {since}");
         let row = Row::new(name, Unit::MiB, Sample::one(ours));
-        row.peer(Peer::Now("nginx", Sample::one(nginx))).target(Target::RatioAtMost(1.0))
+        row.peer(Peer::Now("nginx", Sample::one(nginx))).target(Target::RatioAtMost(1.0)).detail()
     };
     Ok(rows.map(row).collect())
 }

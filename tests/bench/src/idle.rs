@@ -34,13 +34,14 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         let percent = (cpu::of_process(pid)? - used) / elapsed.as_secs_f64() * 100.0;
         rows.push(memory_row(role, pid, docker.as_ref().map(|idle| idle.memory_mib))?);
         let peer = match &docker {
-            Some(idle) => Peer::Now("dockerd + containerd", Sample::one(idle.percent)),
-            None => Peer::Earlier("dockerd + containerd", 0.85),
+            Some(idle) => Peer::Now("dockerd and containerd", Sample::one(idle.percent)),
+            None => Peer::None,
         };
         rows.push(
-            Row::new(format!("  its CPU, over {} s", elapsed.as_secs()), Unit::Percent, Sample::one(percent))
+            Row::new(format!("CPU of an idle {role}"), Unit::Percent, Sample::one(percent))
                 .peer(peer)
-                .target(Target::AtMost(1.0)),
+                .target(Target::AtMost(1.0))
+                .detail(),
         );
     }
     let mut world = api.watch().await?;
@@ -53,7 +54,7 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let row = Row::new("memory (PSS) of a container's supervisor", Unit::MiB, Sample::of(sizes));
     let peer = match docker {
         Some(idle) => Peer::Now("containerd-shim", idle.shim_mib),
-        None => Peer::Earlier("containerd-shim", 2.6),
+        None => Peer::None,
     };
     rows.push(row.peer(peer).target(Target::AtMost(1.0)));
     rig.clear(&api, &mut world, &service).await?;
@@ -62,10 +63,10 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
 
 fn memory_row(role: &str, pid: i32, docker: Option<f64>) -> Result<Row> {
     let peer = match docker {
-        Some(mib) => Peer::Now("dockerd + containerd", Sample::one(mib)),
-        None => Peer::Earlier("dockerd + containerd", 122.0),
+        Some(mib) => Peer::Now("dockerd and containerd", Sample::one(mib)),
+        None => Peer::None,
     };
     let rss = cpu::memory(pid, "Rss")?;
-    let row = Row::new(format!("idle {role}: memory (RSS)"), Unit::MiB, Sample::one(rss));
+    let row = Row::new(format!("memory (RSS) of an idle {role}"), Unit::MiB, Sample::one(rss));
     Ok(row.peer(peer).target(Target::AtMost(40.0)))
 }

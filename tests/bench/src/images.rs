@@ -55,8 +55,8 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         drop(registries);
         let size = LAYERS * LAYER_BYTES / 1_000_000;
         Ok(vec![
-            row(&format!("pull of {size} MB in {LAYERS} layers"), pulled, Target::RatioAtMost(0.7)),
-            row(&format!("build of {STEPS} steps"), built, Target::RatioAtMost(0.7)),
+            row(&format!("pull {size} MB in {LAYERS} layers"), pulled, Target::RatioAtMost(0.7)),
+            row(&format!("build an image of {STEPS} steps"), built, Target::RatioAtMost(0.7)).detail(),
         ])
     })
 }

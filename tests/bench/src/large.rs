@@ -49,14 +49,19 @@ pub(crate) async fn stack(order: &Order) -> Result<Vec<Row>> {
         anyhow::Ok(())
     })?;
     Ok(vec![
-        Row::new("longest gap of a service while a deploy replaces 200", Unit::Seconds, Sample::of(together))
-            .peer(Peer::Now("alone", Sample::of(alone)))
-            .target(Target::RatioAtMost(3.0)),
+        Row::new(
+            "longest gap of a single replica while a deploy replaces 200",
+            Unit::Seconds,
+            Sample::of(together),
+        )
+        .peer(Peer::Now("alone", Sample::of(alone)))
+        .target(Target::RatioAtMost(3.0)),
         Row::new(
             "`swarmctl stack deploy` of 200 services without a change",
             Unit::Milliseconds,
             Sample::of(unchanged),
-        ),
+        )
+        .diagnostic(),
     ])
 }
 
@@ -121,15 +126,15 @@ pub(crate) async fn hosts(order: &Order) -> Result<Vec<Row>> {
     }
     let row = |name: String, unit, value: fn(&Start) -> f64| {
         let sample = |all: &[Start]| Sample::of(all.iter().map(value).collect());
-        Row::new(name, unit, sample(&many)).peer(Peer::Now("10 hosts", sample(&few)))
+        Row::new(name, unit, sample(&many)).peer(Peer::Now("10 hosts:", sample(&few)))
     };
     Ok(vec![
-        row(format!("{TASKS} tasks run on one overlay network, {count} hosts"), Unit::Seconds, |one| {
-            one.wall_s
-        }),
-        row("    CPU of all hosts".into(), Unit::CpuSeconds, |one| one.cpu_s)
+        row(format!("start {TASKS} tasks on {count} hosts"), Unit::Seconds, |one| one.wall_s),
+        row("CPU of all hosts for that".into(), Unit::CpuSeconds, |one| one.cpu_s)
             .target(Target::RatioAtMost(3.0)),
-        row("    tasks created".into(), Unit::Count, |one| one.created).target(Target::AtMost(TASKS as f64)),
+        row("tasks created".into(), Unit::Count, |one| one.created)
+            .target(Target::AtMost(TASKS as f64))
+            .diagnostic(),
     ])
 }
 

@@ -58,19 +58,25 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
             let [(rate, lost), (peer_rate, peer_lost)]: [(Vec<f64>, Vec<f64>); 2] =
                 [ours, theirs].map(|all| all.into_iter().unzip());
             let peer = |values: Vec<f64>| {
-                if values.is_empty() { Peer::None } else { Peer::Now("dockerd", Sample::of(values)) }
+                if values.is_empty() { Peer::None } else { Peer::Now("Docker", Sample::of(values)) }
             };
-            let name = format!("{driver}, {}: lines delivered", load.name);
+            let name = format!("lines that `{driver}` delivers of {}", load.name);
             rows.push(
                 Row::new(name, Unit::PerSecond, Sample::of(rate))
                     .peer(peer(peer_rate))
-                    .target(Target::AtLeast(50_000.0)),
+                    .target(Target::AtLeast(50_000.0))
+                    .detail(),
             );
             rows.push(
-                Row::new("  lines lost", Unit::Count, Sample::of(lost))
-                    .p99()
-                    .peer(peer(peer_lost))
-                    .target(Target::AtMost(0.0)),
+                Row::new(
+                    format!("lines that `{driver}` loses of {}", load.name),
+                    Unit::Count,
+                    Sample::of(lost),
+                )
+                .p99()
+                .peer(peer(peer_lost))
+                .target(Target::AtMost(0.0))
+                .detail(),
             );
         }
         Ok(rows)

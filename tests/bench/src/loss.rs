@@ -21,15 +21,16 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let (peer_down, peer_replaced) = match order.peers && !order.quick {
         true => {
             let (down, replaced) = docker::loss(TASKS).await?;
-            (Peer::Now("docker", down), Peer::Now("docker", replaced))
+            (Peer::Now("Docker", down), Peer::Now("Docker", replaced))
         }
-        false => (Peer::Earlier("docker", 12.7), Peer::Earlier("docker", 18.2)),
+        false => (Peer::None, Peer::None),
     };
     Ok(vec![
-        Row::new("worker killed -> Down (heartbeat 1 s, Docker's 5 s)", Unit::Seconds, down)
+        Row::new("a worker is Down after it loses power", Unit::Seconds, down)
             .peer(peer_down)
-            .target(Target::AtMost(5.0)),
-        Row::new("worker killed -> its tasks run elsewhere", Unit::Seconds, replaced)
+            .target(Target::AtMost(5.0))
+            .detail(),
+        Row::new("tasks run again after their worker loses power", Unit::Seconds, replaced)
             .peer(peer_replaced)
             .target(Target::AtMost(6.0)),
     ])

@@ -1,7 +1,6 @@
-//! `cargo xtask bench`: runs benchmarks and prints a table of ratios with their targets.
+//! `cargo xtask bench`: runs benchmarks, and prints the tables of `docs/benchmarks.md` and the missed targets.
 //!
-//! Each benchmark has a file. They share the cluster, the peers to compare with, and the table. `docs/benchmarks.md` has the
-//! results.
+//! Each benchmark has a file. They share the cluster, the peers to compare with, and the report.
 #![allow(clippy::print_stdout, reason = "prints a table for people")]
 
 mod address;
@@ -30,6 +29,7 @@ mod outage;
 mod place;
 mod program;
 mod rate;
+mod report;
 mod restart;
 mod run;
 mod sample;
@@ -50,7 +50,8 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 
 use machine::Machine;
-use table::{Row, Table};
+use report::{Report, Section};
+use table::Row;
 use tokio::signal::unix::{SignalKind, signal};
 
 const HELP: &str = "\
@@ -64,9 +65,9 @@ cargo xtask bench [NAME…] [--peers] [--quick]
   deploy     100 web servers on four hosts until all answer, in each kind of network and as a stack, against Docker Swarm
   gap        time for which a service is unreachable in a deploy of 200, against alone; that deploy without a change
   hosts      400 tasks on one overlay network: 100 hosts (30 with --quick) against 10
-  agents     500, 2 000 and 5 000 agents (500 with --quick) with 30 simulated tasks each: a deploy, rest, the loss of the
-             leader and of a tenth of them. SWARM_BENCH_AGENTS=N,N… sets other sizes
-  ports      the same with 500 agents and a published port for each service
+  agents     500, 2 000 and 5 000 agents (500 with --quick) with 30 simulated tasks each: a deploy, rest, the power loss
+             of the leader and of a tenth of them. SWARM_BENCH_AGENTS=N,N… sets other sizes
+  ports      the same with 2 000 agents (500 with --quick) and a published port for each service
   restart    container killed -> its replacement runs, delay 0
   rate       services created a second, 1 and 8 clients
   failover   leader killed -> next write accepted; clean hand-over
@@ -110,38 +111,38 @@ type Rows<'a> = Pin<Box<dyn Future<Output = Result<Vec<Row>>> + 'a>>;
 type Bench = for<'a> fn(&'a Order) -> Rows<'a>;
 
 /// Benchmarks with little load come first.
-const BENCHES: &[(&str, Bench)] = &[
-    ("size", |order| Box::pin(async move { size::run(order) })),
-    ("start", |order| Box::pin(start::run(order))),
-    ("writes", |order| Box::pin(writes::run(order))),
-    ("scheduler", |order| Box::pin(scheduler::run(order))),
-    ("idle", |order| Box::pin(idle::run(order))),
-    ("deploy", |order| Box::pin(deploy::run(order))),
-    ("restart", |order| Box::pin(restart::run(order))),
-    ("rate", |order| Box::pin(rate::run(order))),
-    ("failover", |order| Box::pin(failover::run(order))),
-    ("loss", |order| Box::pin(loss::run(order))),
-    ("outage", |order| Box::pin(outage::run(order))),
-    ("address", |order| Box::pin(address::run(order))),
-    ("run", |order| Box::pin(run::run(order))),
-    ("logs", |order| Box::pin(logs::run(order))),
-    ("api", |order| Box::pin(client::api(order))),
-    ("reach", |order| Box::pin(client::reach(order))),
-    ("stack", |order| Box::pin(client::stack(order))),
-    ("ui", |order| Box::pin(ui::run(order))),
-    ("images", |order| Box::pin(images::run(order))),
-    ("standby", |order| Box::pin(standby::files(order))),
-    ("standby", |order| Box::pin(standby::extents(order))),
-    ("http", |order| Box::pin(https::run(order))),
+const BENCHES: &[(&str, Section, Bench)] = &[
+    ("size", Section::Clusters, |order| Box::pin(async move { size::run(order) })),
+    ("start", Section::Deploys, |order| Box::pin(start::run(order))),
+    ("writes", Section::Clusters, |order| Box::pin(writes::run(order))),
+    ("scheduler", Section::Clusters, |order| Box::pin(scheduler::run(order))),
+    ("idle", Section::Clusters, |order| Box::pin(idle::run(order))),
+    ("deploy", Section::Deploys, |order| Box::pin(deploy::run(order))),
+    ("restart", Section::Failures, |order| Box::pin(restart::run(order))),
+    ("rate", Section::Clusters, |order| Box::pin(rate::run(order))),
+    ("failover", Section::Failures, |order| Box::pin(failover::run(order))),
+    ("loss", Section::Failures, |order| Box::pin(loss::run(order))),
+    ("outage", Section::Failures, |order| Box::pin(outage::run(order))),
+    ("address", Section::Failures, |order| Box::pin(address::run(order))),
+    ("run", Section::Deploys, |order| Box::pin(run::run(order))),
+    ("logs", Section::Clusters, |order| Box::pin(logs::run(order))),
+    ("api", Section::Clusters, |order| Box::pin(client::api(order))),
+    ("reach", Section::Clusters, |order| Box::pin(client::reach(order))),
+    ("stack", Section::Deploys, |order| Box::pin(client::stack(order))),
+    ("ui", Section::Clusters, |order| Box::pin(ui::run(order))),
+    ("images", Section::Deploys, |order| Box::pin(images::run(order))),
+    ("standby", Section::Volumes, |order| Box::pin(standby::files(order))),
+    ("standby", Section::Volumes, |order| Box::pin(standby::extents(order))),
+    ("http", Section::Networks, |order| Box::pin(https::run(order))),
     // one name for several parts, each of which may fail alone
-    ("network", |order| Box::pin(network::names(order))),
-    ("network", |order| Box::pin(network::scale(order))),
-    ("network", |order| Box::pin(network::traffic(order))),
-    ("network", |order| Box::pin(network::deaths(order))),
-    ("gap", |order| Box::pin(large::stack(order))),
-    ("hosts", |order| Box::pin(large::hosts(order))),
-    ("agents", |order| Box::pin(agents::run(order))),
-    ("ports", |order| Box::pin(agents::with_ports(order))),
+    ("network", Section::Networks, |order| Box::pin(network::names(order))),
+    ("network", Section::Networks, |order| Box::pin(network::scale(order))),
+    ("network", Section::Networks, |order| Box::pin(network::traffic(order))),
+    ("network", Section::Networks, |order| Box::pin(network::deaths(order))),
+    ("gap", Section::Deploys, |order| Box::pin(large::stack(order))),
+    ("hosts", Section::Deploys, |order| Box::pin(large::hosts(order))),
+    ("agents", Section::LargeClusters, |order| Box::pin(agents::run(order))),
+    ("ports", Section::LargeClusters, |order| Box::pin(agents::with_ports(order))),
 ];
 
 fn main() -> ExitCode {
@@ -186,7 +187,7 @@ fn run(words: &[String]) -> Result<()> {
         return Ok(());
     }
     let names: Vec<&str> = words.iter().map(String::as_str).filter(|word| !word.starts_with('-')).collect();
-    if let Some(name) = names.iter().find(|name| !BENCHES.iter().any(|(known, _)| known == *name)) {
+    if let Some(name) = names.iter().find(|name| !BENCHES.iter().any(|(known, ..)| known == *name)) {
         bail!("no bench `{name}`\n\n{HELP}");
     }
     if let Some(flag) =
@@ -217,14 +218,15 @@ async fn measure(order: &Order, names: &[&str]) -> Result<()> {
     if order.peers {
         println!("docker   {}", program::version(&program::dockerd()?)?);
     }
-    let mut table = Table::default();
+    let mut report = Report::default();
     let mut broken = Vec::new();
-    for (name, bench) in BENCHES.iter().filter(|(name, _)| names.is_empty() || names.contains(name)) {
+    for (name, section, bench) in BENCHES.iter().filter(|(name, ..)| names.is_empty() || names.contains(name))
+    {
         eprintln!("== {name} ({})", machine::load());
         match bench(order).await {
             Ok(rows) => {
                 rows.iter().for_each(|row| eprintln!("   {}", row.line()));
-                table.rows.extend(rows);
+                report.add(*section, rows);
             }
             Err(error) => {
                 eprintln!("   FAILED: {error:#}");
@@ -232,7 +234,8 @@ async fn measure(order: &Order, names: &[&str]) -> Result<()> {
             }
         }
     }
-    println!("\n{table}");
+    print!("\n{report}");
+    report.missed().for_each(|row| println!("{}", row.line()));
     println!("load at the end: {}", machine::load());
     if broken.is_empty() { Ok(()) } else { bail!("benches that failed: {}", broken.join(" ")) }
 }

@@ -41,10 +41,11 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     ] {
         let rig = Rig::of(order, 1, 2).await?;
         let [port, domain] = block_in_place(move || ours(order, &rig, fault, count))?;
-        let row =
-            |name, lost| Row::new(name, Unit::Count, Sample::of(vec![lost])).target(Target::AtMost(5.0));
-        rows.push(row(format!("{name}: failed or over 2 s, of {count} to a port"), port));
-        rows.push(row("  to a domain".into(), domain));
+        let name = format!(
+            "of {count} requests each to a port and a domain, those that fail or take 2 s when {name}"
+        );
+        let lost = Row::new(name, Unit::Count, Sample::one(port + domain)).target(Target::AtMost(5.0));
+        rows.push(if matches!(fault, Fault::Worker) { lost } else { lost.diagnostic() });
     }
     Ok(rows)
 }

@@ -17,17 +17,19 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let (peer_one, peer_eight) = match order.peers {
         true => {
             let (one, eight) = docker::rate(order).await?;
-            (Peer::Now("docker", one), Peer::Now("docker", eight))
+            (Peer::Now("Docker", one), Peer::Now("Docker", eight))
         }
-        false => (Peer::Earlier("docker", 209.0), Peer::Earlier("docker", 250.0)),
+        false => (Peer::None, Peer::None),
     };
     Ok(vec![
-        Row::new("services created, 1 client", Unit::PerSecond, one)
+        Row::new("services created by 1 client", Unit::PerSecond, one)
             .peer(peer_one)
-            .target(Target::RatioAtLeast(10.0)),
-        Row::new("services created, 8 clients", Unit::PerSecond, eight)
+            .target(Target::RatioAtLeast(10.0))
+            .detail(),
+        Row::new("services created by 8 clients", Unit::PerSecond, eight)
             .peer(peer_eight)
-            .target(Target::RatioAtLeast(10.0)),
+            .target(Target::RatioAtLeast(10.0))
+            .detail(),
     ])
 }
 

@@ -17,10 +17,10 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let ours = Box::pin(ours(order)).await?;
     let peer = match order.peers {
-        true => Peer::Now("docker", docker::restart(order).await?),
-        false => Peer::Earlier("docker", 0.68),
+        true => Peer::Now("Docker", docker::restart(order).await?),
+        false => Peer::None,
     };
-    let row = Row::new("container killed -> its replacement runs, delay 0", Unit::Seconds, ours);
+    let row = Row::new("a killed container is replaced, without a restart delay", Unit::Seconds, ours);
     Ok(vec![row.peer(peer).target(Target::AtMost(0.1))])
 }
 

@@ -35,12 +35,12 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         ] {
             let one = |socket: &Path| timed(&mut on_network(socket, options, program));
             let peer = theirs.as_ref().map(|socket| || one(socket));
-            rows.push(row(name, turns(order.times(20, 5), || one(&ours), peer)?, TARGET));
+            rows.push(row(name, turns(order.times(20, 5), || one(&ours), peer)?, TARGET).detail());
         }
         [Some(&ours), theirs.as_ref()].into_iter().flatten().try_for_each(|socket| clear(socket))?;
         let peer = theirs.as_ref().map(|socket| || at_once(socket));
         let took = turns(order.times(3, 1), || at_once(&ours), peer)?;
-        rows.push(row(&format!("docker run -d, {MANY} at once, until all run"), took, TARGET));
+        rows.push(row(&format!("`docker run -d` of {MANY} containers at once"), took, TARGET).detail());
         Ok(rows)
     })
 }

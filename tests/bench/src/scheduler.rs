@@ -30,11 +30,11 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
             anyhow::bail!("{} prints no `{word}` for `{line}`", example.display());
         }
         let name = match *word {
-            "scheduler" => format!("scheduler, 5 000 nodes, {line}"),
-            _ => format!("  spec to store: {line}"),
+            "scheduler" => format!("tasks placed on 5000 nodes, {line}"),
+            _ => format!("tasks from the spec to the store, {line}"),
         };
         let row = Row::new(name, Unit::PerSecond, Sample::of(rates));
-        rows.push(row.target(target.map_or(Target::None, Target::AtLeast)));
+        rows.push(row.target(target.map_or(Target::None, Target::AtLeast)).diagnostic());
     }
     Ok(rows)
 }

@@ -83,9 +83,9 @@ async fn run(order: &Order, name: &str, pages: u64, write: WritePage) -> Result<
             bench.until_next_copy(&mut change, |last, next| last.snapshot_id != next.snapshot_id)?;
         }
         let span = COPY_EVERY * u32::try_from(order.times(15, 5))?;
-        let mut rows = bench.measure(&format!("standby, {name}, 2 writes/s"), span, &mut change)?;
+        let mut rows = bench.measure(&format!("{name}, written"), span, &mut change)?;
         bench.until_next_copy(&mut || Ok(()), |last, next| last.snapshot_id == next.snapshot_id)?;
-        rows.extend(bench.measure(&format!("standby, {name}, idle"), span, &mut || Ok(()))?);
+        rows.extend(bench.measure(&format!("{name}, idle"), span, &mut || Ok(()))?);
         Ok(rows)
     })
 }
@@ -170,12 +170,15 @@ impl Bench<'_> {
         })?;
         let percent = (self.daemon_seconds()? - used) / began.elapsed().as_secs_f64() * 100.0;
         Ok(vec![
-            Row::new(format!("{name}: greatest age"), Unit::Seconds, Sample::one(oldest.as_secs_f64()))
-                .target(Target::AtMost(MAX_AGE.as_secs_f64())),
-            Row::new("  longest pause of the task in a cycle", Unit::Milliseconds, Sample::of(pauses))
-                .target(Target::AtMost(100.0)),
-            Row::new("  CPU of all three daemons", Unit::Percent, Sample::one(percent))
-                .target(Target::AtMost(5.0)),
+            Row::new("greatest age of a standby copy", Unit::Seconds, Sample::one(oldest.as_secs_f64()))
+                .target(Target::AtMost(MAX_AGE.as_secs_f64()))
+                .column(name),
+            Row::new("longest pause of the task in a cycle", Unit::Milliseconds, Sample::of(pauses))
+                .target(Target::AtMost(100.0))
+                .column(name),
+            Row::new("CPU of all three daemons", Unit::Percent, Sample::one(percent))
+                .target(Target::AtMost(5.0))
+                .column(name),
         ])
     }
 }

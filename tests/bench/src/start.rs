@@ -53,13 +53,12 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let own = Sample::of(own);
     let mut rows = Vec::new();
     for (name, _, times) in peers {
-        let row =
-            Row::new(format!("create + start one container (bare {name})"), Unit::Milliseconds, own.clone());
+        let row = Row::new("start a container", Unit::Milliseconds, own.clone());
         let row = row.peer(Peer::Now(name, Sample::of(times)));
         rows.push(if name == "crun" { row.target(Target::RatioAtMost(1.0)) } else { row });
     }
     if rows.is_empty() {
-        let row = Row::new("create + start one container", Unit::Milliseconds, own);
+        let row = Row::new("start a container", Unit::Milliseconds, own);
         rows.push(row.target(Target::RatioAtMost(1.0)));
     }
     Ok(rows)

@@ -1,13 +1,7 @@
-//! Table of results: our figure, that of a peer, their ratio, the target, and whether it is reached.
-
-use std::fmt;
+//! A row of the results: our figure, that of a peer, their ratio, the target, and whether it is reached.
 
 use super::machine;
 use super::sample::Sample;
-
-/// Date on which the figures of [`Peer::Earlier`] were measured, on this machine, with scripts of the same
-/// design.
-const EARLIER: &str = "2026-11-21";
 
 /// Unit of a figure.
 #[derive(Clone, Copy)]
@@ -28,26 +22,23 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
+    fn number(self, value: f64) -> String {
+        if matches!(self, Unit::Count) { format!("{value:.0}") } else { plain(value) }
+    }
+
     fn show(self, value: f64) -> String {
-        let digits = match value.abs() {
-            v if v >= 100.0 => 0,
-            v if v >= 10.0 => 1,
-            v if v >= 1.0 => 2,
-            _ => 3,
-        };
         let word = match self {
             Unit::Count => "",
-            Unit::Seconds => " s",
+            Unit::Seconds | Unit::CpuSeconds => " s",
             Unit::Milliseconds => " ms",
             Unit::PerSecond => "/s",
             Unit::MiB => " MiB",
             Unit::Megabytes => " MB",
             Unit::Percent => " %",
-            Unit::CpuSeconds => " CPU-s",
-            Unit::CpuMicroseconds => " CPU-µs",
+            Unit::CpuMicroseconds => " µs",
             Unit::GigabitsPerSecond => " Gbit/s",
         };
-        format!("{value:.digits$}{word}")
+        format!("{}{word}", self.number(value))
     }
 }
 
@@ -58,8 +49,6 @@ pub(crate) enum Peer {
     Now(&'static str, Sample),
     /// Measured in turns with ours, with the median of the ratios of neighbouring turns.
     InTurns(&'static str, Sample, f64),
-    /// Measured before, on the machine where the targets were set.
-    Earlier(&'static str, f64),
 }
 
 impl Peer {
@@ -75,7 +64,6 @@ impl Peer {
         match self {
             Peer::None => None,
             Peer::Now(_, sample) | Peer::InTurns(_, sample, _) => Some(sample.median()),
-            Peer::Earlier(_, value) => Some(*value),
         }
     }
 }
@@ -100,8 +88,19 @@ pub(crate) struct Row {
     pub(crate) pick: Pick,
     pub(crate) peer: Peer,
     pub(crate) target: Target,
+    /// Column of the row in a table that has one for each size.
+    pub(crate) column: Option<String>,
+    listed: Listed,
     /// Load average of the last minute at the time of the measurement.
     load: f64,
+}
+
+/// When a row is in the tables for the manual. The progress output has all rows.
+#[derive(Clone, Copy)]
+enum Listed {
+    Always,
+    IfPeerIsAhead,
+    Never,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,6 +118,8 @@ impl Row {
             pick: Pick::Median,
             peer: Peer::None,
             target: Target::None,
+            column: None,
+            listed: Listed::Always,
             load: machine::load1(),
         }
     }
@@ -138,6 +139,33 @@ impl Row {
         self
     }
 
+    pub(crate) fn column(mut self, column: impl Into<String>) -> Row {
+        self.column = Some(column.into());
+        self
+    }
+
+    /// Leaves the row out of the manual's tables, unless its peer is ahead.
+    pub(crate) fn detail(mut self) -> Row {
+        self.listed = Listed::IfPeerIsAhead;
+        self
+    }
+
+    /// Leaves the row out of the manual's tables. It must not compare with another product.
+    pub(crate) fn diagnostic(mut self) -> Row {
+        self.listed = Listed::Never;
+        self
+    }
+
+    pub(crate) fn is_listed(&self) -> bool {
+        let is_rate = matches!(self.unit, Unit::PerSecond | Unit::GigabitsPerSecond);
+        let is_ahead = |peer: f64| if is_rate { peer > self.value() } else { peer < self.value() };
+        match self.listed {
+            Listed::Always => true,
+            Listed::IfPeerIsAhead => self.peer.value().is_some_and(is_ahead),
+            Listed::Never => false,
+        }
+    }
+
     fn value(&self) -> f64 {
         if self.pick == Pick::P99 { self.ours.percentile(99) } else { self.ours.median() }
     }
@@ -149,57 +177,55 @@ impl Row {
         self.peer.value().filter(|peer| *peer > 0.0).map(|peer| self.value() / peer)
     }
 
-    fn reached(&self) -> &'static str {
-        let ratio = self.ratio();
-        let reached = match self.target {
-            Target::None => return "",
-            Target::AtMost(limit) => self.value() <= limit,
-            Target::AtLeast(limit) => self.value() >= limit,
-            Target::RatioAtMost(limit) => match ratio {
-                Some(ratio) => ratio <= limit,
-                None => return "?",
-            },
-            Target::RatioAtLeast(limit) => match ratio {
-                Some(ratio) => ratio >= limit,
-                None => return "?",
-            },
-        };
-        if reached { "yes" } else { "NO" }
+    /// True if the row misses its target. A ratio needs a peer to be missed.
+    pub(crate) fn is_missed(&self) -> bool {
+        match self.target {
+            Target::None => false,
+            Target::AtMost(limit) => self.value() > limit,
+            Target::AtLeast(limit) => self.value() < limit,
+            Target::RatioAtMost(limit) => self.ratio().is_some_and(|ratio| ratio > limit),
+            Target::RatioAtLeast(limit) => self.ratio().is_some_and(|ratio| ratio < limit),
+        }
     }
 
-    fn cells(&self) -> [String; 7] {
-        let ours = if self.ours.count() > 1 {
-            let (least, most) = self.ours.range();
-            let bounds = format!("{}–{}", plain(least), plain(most));
-            format!("{} ({bounds}, {} runs)", self.unit.show(self.value()), self.ours.count())
-        } else {
-            self.unit.show(self.value())
-        };
-        let peer = match &self.peer {
-            Peer::None => "–".to_owned(),
-            Peer::Now(name, sample) | Peer::InTurns(name, sample, _) if sample.count() > 1 => {
-                format!("{name} {} ({} runs)", self.unit.show(sample.median()), sample.count())
-            }
+    /// Returns our figure, with its range if it is a median of several.
+    pub(crate) fn ours_text(&self) -> String {
+        let value = self.unit.show(self.value());
+        let (least, most) = self.ours.range();
+        if self.pick == Pick::P99 || least >= most {
+            return value;
+        }
+        format!("{value} ({}–{})", self.unit.number(least), self.unit.number(most))
+    }
+
+    /// Returns the name and the figure of the peer.
+    pub(crate) fn peer_text(&self) -> Option<String> {
+        match &self.peer {
+            Peer::None => None,
             Peer::Now(name, sample) | Peer::InTurns(name, sample, _) => {
-                format!("{name} {}", self.unit.show(sample.median()))
+                Some(format!("{name} {}", self.unit.show(sample.median())))
             }
-            Peer::Earlier(name, value) => format!("{name} {} [earlier]", self.unit.show(*value)),
-        };
-        let ratio = self.ratio().map_or("–".to_owned(), |ratio| format!("{}×", plain(ratio)));
-        let target = match self.target {
-            Target::None => "–".to_owned(),
-            Target::AtMost(limit) => format!("≤ {}", self.unit.show(limit)),
-            Target::AtLeast(limit) => format!("≥ {}", self.unit.show(limit)),
-            Target::RatioAtMost(limit) => format!("≤ {}×", plain(limit)),
-            Target::RatioAtLeast(limit) => format!("≥ {}×", plain(limit)),
-        };
-        [self.name.clone(), ours, peer, ratio, target, self.reached().to_owned(), format!("{:.1}", self.load)]
+        }
     }
 
-    /// Formats a single row, which is printed as soon as it is known.
+    /// Formats the row with everything that is known about it.
     pub(crate) fn line(&self) -> String {
-        let [name, ours, peer, ratio, target, reached, _] = self.cells();
-        format!("{name}: {ours}; peer {peer}; ratio {ratio}; target {target}; reached {reached}")
+        let column = self.column.as_ref().map(|column| format!(" [{column}]")).unwrap_or_default();
+        let mut parts = vec![format!("{}{column}: {}", self.name, self.ours_text())];
+        parts.extend((self.ours.count() > 1).then(|| format!("{} values", self.ours.count())));
+        parts.extend(self.peer_text());
+        parts.extend(self.ratio().map(|ratio| format!("ratio {}", plain(ratio))));
+        let target = match self.target {
+            Target::None => None,
+            Target::AtMost(limit) => Some(format!("≤ {}", self.unit.show(limit))),
+            Target::AtLeast(limit) => Some(format!("≥ {}", self.unit.show(limit))),
+            Target::RatioAtMost(limit) => Some(format!("ratio ≤ {}", plain(limit))),
+            Target::RatioAtLeast(limit) => Some(format!("ratio ≥ {}", plain(limit))),
+        };
+        let verdict = if self.is_missed() { ", MISSED" } else { "" };
+        parts.extend(target.map(|target| format!("target {target}{verdict}")));
+        parts.push(format!("load {:.1}", self.load));
+        parts.join("; ")
     }
 }
 
@@ -212,40 +238,6 @@ fn plain(value: f64) -> String {
     }
 }
 
-/// All rows. `Display` writes an aligned Markdown table.
-#[derive(Default)]
-pub(crate) struct Table {
-    pub(crate) rows: Vec<Row>,
-}
-
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let head = ["bench", "ours", "peer", "ratio", "target", "reached", "load"].map(str::to_owned);
-        let mut lines = vec![head];
-        lines.extend(self.rows.iter().map(Row::cells));
-        let wide: Vec<usize> = (0..7)
-            .map(|n| lines.iter().map(|line| line[n].chars().count()).max().unwrap_or_default())
-            .collect();
-        for (n, line) in lines.iter().enumerate() {
-            let cells: Vec<String> =
-                line.iter().zip(&wide).map(|(cell, wide)| format!("{cell:<wide$}")).collect();
-            writeln!(f, "| {} |", cells.join(" | "))?;
-            if n == 0 {
-                let rule: Vec<String> = wide.iter().map(|wide| "-".repeat(*wide)).collect();
-                writeln!(f, "| {} |", rule.join(" | "))?;
-            }
-        }
-        if self.rows.iter().any(|row| matches!(row.peer, Peer::Earlier(..))) {
-            writeln!(
-                f,
-                "[earlier]: the peer was not measured in this run; its figure is of {EARLIER}, from the \
-                 machine (2 vCPU) on which the targets were set."
-            )?;
-        }
-        writeln!(f, "Ours: the median (p99 where the name says so), least–most, repetitions. Load: 1 min.")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -254,13 +246,13 @@ mod tests {
     fn a_ratio_is_held_against_its_target() {
         let row = |ours: f64| {
             Row::new("x", Unit::Seconds, Sample::of(vec![ours]))
-                .peer(Peer::Earlier("docker", 10.0))
+                .peer(Peer::Now("Docker", Sample::one(10.0)))
                 .target(Target::RatioAtMost(0.2))
         };
-        assert_eq!(row(2.0).reached(), "yes");
-        assert_eq!(row(2.1).reached(), "NO");
+        assert!(!row(2.0).is_missed());
+        assert!(row(2.1).is_missed());
         let alone = Row::new("x", Unit::Seconds, Sample::of(vec![1.0])).target(Target::RatioAtMost(1.0));
-        assert_eq!(alone.reached(), "?");
+        assert!(!alone.is_missed());
     }
 
     #[test]
@@ -275,6 +267,6 @@ mod tests {
     fn the_worst_is_taken_where_p99_is_asked_for() {
         let sample = Sample::of((1..=20).map(f64::from).collect());
         let row = Row::new("x", Unit::Seconds, sample).p99().target(Target::AtMost(19.0));
-        assert_eq!(row.reached(), "NO");
+        assert!(row.is_missed());
     }
 }

@@ -46,12 +46,22 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         anyhow::Ok(Row::new(name, unit, Sample::of(values)).target(target))
     };
     Ok(vec![
-        row("firstPicture", "ui, 5 000 tasks: first picture", Unit::Milliseconds, Target::AtMost(1000.0))?,
-        row("allTasks", "  with all tasks", Unit::Milliseconds, Target::None)?,
-        row("frame", "  frame while scrolling, p99", Unit::Milliseconds, Target::AtMost(50.0))?.p99(),
-        row("change", "  `service scale` started -> visible", Unit::Milliseconds, Target::AtMost(200.0))?,
-        row("tabs", "  memory of the daemons for ten tabs", Unit::Megabytes, Target::AtMost(10.0))?,
-        row("tabsAtOnce", "  if they open at once", Unit::Megabytes, Target::AtMost(10.0))?,
+        row(
+            "firstPicture",
+            "the web interface shows 500 services with 5000 tasks",
+            Unit::Milliseconds,
+            Target::AtMost(1000.0),
+        )?,
+        row("allTasks", "it has all tasks", Unit::Milliseconds, Target::None)?.diagnostic(),
+        row("frame", "a frame while it scrolls, p99", Unit::Milliseconds, Target::AtMost(50.0))?
+            .p99()
+            .diagnostic(),
+        row("change", "it shows a task of `service scale`", Unit::Milliseconds, Target::AtMost(200.0))?
+            .diagnostic(),
+        row("tabs", "memory of the daemons for ten tabs", Unit::Megabytes, Target::AtMost(10.0))?
+            .diagnostic(),
+        row("tabsAtOnce", "the same if they open at once", Unit::Megabytes, Target::AtMost(10.0))?
+            .diagnostic(),
     ])
 }
 

@@ -20,7 +20,7 @@ const VALUE_BYTES: usize = 256;
 const CONNECTIONS: usize = 8;
 
 pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
-    let loads = [(1, 1.0, 887.0), (256, 1.5, 10_463.0)];
+    let loads = [(1, 1.0), (256, 1.5)];
     let span = Duration::from_secs(order.times(4, 2) as u64);
     let rounds = order.times(3, 2);
     let own = Members::up()?;
@@ -30,7 +30,7 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
         None => None,
     };
     let mut rows = Vec::new();
-    for (clients, ratio, earlier) in loads {
+    for (clients, ratio) in loads {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
             ours.push(rate(&own.leader, clients, span).await?);
@@ -39,10 +39,13 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
             }
         }
         let peer = match theirs.is_empty() {
-            true => Peer::Earlier("etcd", earlier),
+            true => Peer::None,
             false => Peer::Now("etcd", Sample::of(theirs)),
         };
-        let name = format!("log writes of 256 B, {clients} client{}", if clients == 1 { "" } else { "s" });
+        let name = format!(
+            "writes of 256 B to three managers, {clients} client{}",
+            if clients == 1 { "" } else { "s" }
+        );
         let row = Row::new(name, Unit::PerSecond, Sample::of(ours));
         rows.push(row.peer(peer).target(Target::RatioAtLeast(ratio)));
     }

@@ -14,8 +14,8 @@ use swarm_worker_network_https::{Certificate, Proxy as Ours, Request};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::installed;
-use crate::Order;
 use crate::program::{self, Running};
+use crate::{Order, cpu};
 
 pub(super) const NAME: &str = "swarmd";
 /// Name of the certificate.
@@ -25,7 +25,14 @@ pub(super) const HOST: &str = "bench.example";
 pub(super) struct Proxy {
     pub(super) name: &'static str,
     pub(super) addr: SocketAddr,
-    pub(super) pid: i32,
+    pid: i32,
+}
+
+impl Proxy {
+    /// Returns the sum of a figure over the proxy's processes.
+    pub(super) fn sum(&self, of_process: impl Fn(i32) -> Result<f64>) -> Result<f64> {
+        cpu::with_descendants(self.pid).into_iter().map(of_process).sum()
+    }
 }
 
 /// Our proxy, nginx, haproxy and the installed ones, in this order, until the value is dropped.
@@ -65,14 +72,14 @@ impl Proxies {
         let tls = format!("ssl_certificate {0}/both.pem; ssl_certificate_key {0}/both.pem;", dir.display());
         let forward = format!(
             "upstream tasks {{ server {server}; keepalive 64; }}
-             server {{ listen {nginx} ssl; {tls} access_log {}/access.log;
+             server {{ listen {nginx} ssl; ssl_protocols TLSv1.3; {tls} access_log {}/access.log;
              location / {{ proxy_pass http://tasks; proxy_http_version 1.1; proxy_set_header Connection \"\";
              proxy_max_temp_file_size 0; }} }}",
             dir.display()
         );
         let mut peers = vec![
-            start_nginx(dir, "pages", &pages)?,
-            start_nginx(dir, "proxy", &forward)?,
+            start_nginx(dir, "pages", "1", &pages)?,
+            start_nginx(dir, "proxy", "auto", &forward)?,
             start_haproxy(dir, haproxy, server)?,
         ];
         let (mut ours, addr) = start_ours(order, dir, server)?;
@@ -119,26 +126,28 @@ fn start_ours(order: &Order, dir: &Path, server: SocketAddr) -> Result<(Started,
     Ok((ours, sockets[1].local_addr()?))
 }
 
-/// Starts nginx with one process and its default settings.
-fn start_nginx(dir: &Path, name: &str, servers: &str) -> Result<Running> {
+/// Starts nginx with its default settings and this number of workers.
+fn start_nginx(dir: &Path, name: &str, workers: &str, servers: &str) -> Result<Running> {
     let file = dir.join(format!("{name}.conf"));
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let temporary =
         temporary.map(|kind| format!("{kind}_temp_path {}/{name}-{kind};", dir.display())).concat();
     let text = format!(
-        "daemon off; master_process off; pid {0}/{name}.pid; error_log {0}/{name}.log;
+        "daemon off; worker_processes {workers}; pid {0}/{name}.pid; error_log {0}/{name}.log;
          events {{ worker_connections 20000; }}
          http {{ {temporary} sendfile on; keepalive_requests 1000000; {servers} }}",
         dir.display()
     );
     fs::write(&file, text)?;
-    start(Command::new("setpriv").args(["--pdeathsig", "KILL", "nginx", "-c"]).arg(&file))
+    // In a PID namespace, the workers end with their master.
+    let words = ["--pdeathsig", "KILL", "unshare", "--pid", "--kill-child", "nginx", "-c"];
+    start(Command::new("setpriv").args(words).arg(&file))
 }
 
 fn start_haproxy(dir: &Path, listen: SocketAddr, server: SocketAddr) -> Result<Running> {
     let file = dir.join("haproxy.cfg");
     let text = format!(
-        "global\n  nbthread 1\n  maxconn 8000\n  log {0}/haproxy.sock local0\ndefaults\n  mode http\n  log global\n  \
+        "global\n  maxconn 8000\n  log {0}/haproxy.sock local0\ndefaults\n  mode http\n  log global\n  \
          option httplog\n  timeout connect 5s\n  timeout client 60s\n  timeout server 30s\nlisten bench\n  \
          bind {listen} ssl crt {0}/both.pem\n  server task {server}\n",
         dir.display()

@@ -33,8 +33,8 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let lines = BufReader::new(child.stdout.take().context("their output")?).lines();
     let took = read(lines, &mut child).await?;
     ensure!(took.len() == deaths, "{} of {deaths} deaths were measured", took.len());
-    let row = Row::new("task dead -> the last of 100 nodes knows, p99", Unit::Milliseconds, Sample::of(took));
-    Ok(vec![row.p99().target(Target::AtMost(500.0))])
+    let row = Row::new("a stopped task is removed on 100 nodes, p99", Unit::Milliseconds, Sample::of(took));
+    Ok(vec![row.p99().target(Target::AtMost(500.0)).diagnostic()])
 }
 
 /// Reads the milliseconds, one value in each line.

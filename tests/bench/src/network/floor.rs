@@ -60,7 +60,7 @@ async fn against_haproxy(
         let (ours, theirs) = (plain.cost(kind), haproxy.cost(kind));
         let name = format!("{name}: CPU of a request on {what}");
         let row = Row::new(name, Unit::CpuMicroseconds, Sample::of(ours.to_vec()));
-        row.peer(Peer::in_turns("haproxy", ours, theirs))
+        row.peer(Peer::in_turns("haproxy", ours, theirs)).detail()
     }))
 }
 

@@ -22,14 +22,16 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let figures: Value = serde_json::from_str(&text).context("read what dns_bench says")?;
     let figure = |name: &str| figures[name].as_f64().with_context(|| format!("no {name} in {figures}"));
     Ok(vec![
+        Row::new("DNS responses of one core", Unit::PerSecond, sample(figure("answers_per_core_second")?))
+            .target(Target::AtLeast(20_000.0))
+            .diagnostic(),
         Row::new(
-            "names: answers for each second of a core",
-            Unit::PerSecond,
-            sample(figure("answers_per_core_second")?),
+            "DNS response time at 20 000/s, p99",
+            Unit::Milliseconds,
+            sample(figure("p99_us")? / 1000.0),
         )
-        .target(Target::AtLeast(20_000.0)),
-        Row::new("  time to answer at 20 000/s, p99", Unit::Milliseconds, sample(figure("p99_us")? / 1000.0))
-            .target(Target::AtMost(1.0)),
+        .target(Target::AtMost(1.0))
+        .diagnostic(),
     ])
 }
 

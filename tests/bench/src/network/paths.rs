@@ -141,20 +141,23 @@ fn ways(stage: &Stage, proxies: &[Proxy; 4]) -> Result<Vec<Way>> {
 
 impl Way {
     fn rows(&self, kind: Kind) -> [Row; 3] {
-        let what = if kind == Kind::Kept { "keep-alive requests" } else { "new connections" };
+        let what = if kind == Kind::Kept { "a request" } else { "a new connection" };
         let row = |name: String, unit, ours: &[f64], peer, theirs: &[f64]| {
             Row::new(name, unit, Sample::of(ours.to_vec())).peer(Peer::in_turns(peer, ours, theirs))
         };
-        let cost = |name: &str, peer, theirs: &Call| {
-            row(name.into(), Unit::CpuMicroseconds, self.ours.cost(kind), peer, theirs.cost(kind))
+        let cost = |peer, theirs: &Call| {
+            let name = format!("CPU of {what}, {}", self.name);
+            row(name, Unit::CpuMicroseconds, self.ours.cost(kind), peer, theirs.cost(kind))
         };
-        let name = format!("{}: {what}", self.name);
-        [
-            row(name, Unit::PerSecond, self.ours.rate(kind), "direct", self.direct.rate(kind))
-                .target(Target::RatioAtLeast(self.least[kind as usize])),
-            cost("  CPU for each", "haproxy", &self.haproxy).target(Target::RatioAtMost(CPU_RATIO)),
-            // without a target: separates the cost from the time that a busy machine makes the processes wait
-            cost("  the same against direct", "direct", &self.direct),
-        ]
+        let name = format!("rate of {what}, {}", self.name);
+        let rate = row(name, Unit::PerSecond, self.ours.rate(kind), "direct", self.direct.rate(kind));
+        let proxied = cost("haproxy", &self.haproxy).target(Target::RatioAtMost(CPU_RATIO));
+        // without a target: separates the cost from the time that a busy machine makes the processes wait
+        let direct = cost("direct", &self.direct);
+        let rate = rate.target(Target::RatioAtLeast(self.least[kind as usize])).diagnostic();
+        match kind {
+            Kind::Kept => [rate, proxied, direct],
+            Kind::New => [rate, proxied.detail(), direct.diagnostic()],
+        }
     }
 }

@@ -34,8 +34,8 @@ pub(crate) async fn run(order: &Order, stage: &Stage) -> Result<Vec<Row>> {
     }
     let published = at(stage.host_addr(HOST)?, PUBLISHED);
     stage.host("client").reach(published).await.context("call the port after the repair")?;
-    let row = Row::new("nft flush ruleset -> repaired, the longest", Unit::Seconds, Sample::of(took));
-    Ok(vec![row.p99().target(Target::AtMost(2.0))])
+    let row = Row::new("longest time to restore flushed rules", Unit::Seconds, Sample::of(took));
+    Ok(vec![row.p99().target(Target::AtMost(2.0)).diagnostic()])
 }
 
 /// Returns the rules of a namespace as words, in an order that does not depend on their creation.

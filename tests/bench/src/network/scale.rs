@@ -65,11 +65,13 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
     let with_many = Sample::of(with_many);
     let changes = changes(&lab, &mut told, order.times(200, 100)).await?;
     Ok(vec![
-        Row::new("new connection with 1 000 services of 10 tasks: CPU", Unit::CpuMicroseconds, with_many)
+        Row::new("CPU of a new connection with 1000 services", Unit::CpuMicroseconds, with_many)
             .peer(with_one)
-            .target(Target::RatioAtMost(1.05)),
-        Row::new("one task less or more among 1 000 services: in the kernel", Unit::Milliseconds, changes)
-            .target(Target::AtMost(2.0)),
+            .target(Target::RatioAtMost(1.05))
+            .diagnostic(),
+        Row::new("kernel time to add or remove one of their tasks", Unit::Milliseconds, changes)
+            .target(Target::AtMost(2.0))
+            .diagnostic(),
     ])
 }
 

@@ -29,11 +29,11 @@ pub(crate) async fn run(order: &Order, stage: &Stage) -> Result<Vec<Row>> {
     }
     let [raw, clear, encrypted] = rates;
     let row = |name, ours: Vec<f64>| {
-        let raw = Peer::in_turns("raw veth", &ours, &raw);
+        let raw = Peer::in_turns("direct", &ours, &raw);
         Row::new(name, Unit::GigabitsPerSecond, Sample::of(ours)).peer(raw)
     };
     Ok(vec![
-        row("overlay, 1 TCP connection", clear).target(Target::RatioAtLeast(0.75)),
-        row("  encrypted, in user space", encrypted),
+        row("one TCP connection on an unencrypted overlay network", clear).target(Target::RatioAtLeast(0.75)),
+        row("the same with WireGuard in user space", encrypted),
     ])
 }
