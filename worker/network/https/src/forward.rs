@@ -130,7 +130,7 @@ impl Forwarder {
         visit.leads_to(&route.service, &host.name, origin.client);
         let rules = &route.rules;
         if rules.is_restricted() {
-            self.admit(request.headers(), rules, &origin).await?;
+            Box::pin(self.admit(request.headers(), rules, &origin)).await?;
         }
         let mut grant = None;
         if let Some(service) = rules.login.as_deref() {
@@ -151,22 +151,24 @@ impl Forwarder {
         let protocol = head::upgrade(&request);
         let switching = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
         let (parts, sent) = request.into_parts();
-        let mut head = head::for_task(&parts, &host, &origin, protocol.as_ref(), route)?;
-        if let Some(grant) = &grant {
-            grant.add_to_request(head.headers_mut(), route);
-        }
+        let head = || {
+            let mut head = head::for_task(&parts, &host, &origin, protocol.as_ref(), route)?;
+            grant.iter().for_each(|grant| grant.add_to_request(head.headers_mut(), route));
+            Ok(head)
+        };
         let secured = rules.task_tls.as_deref().map(|tls| self.secured(tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
         let stays = if route.sticky { sticky::task(&parts.headers, route) } else { None };
         let others = route.order(self.draw(route, origin.client)).filter(|task| Some(*task) != stays);
         let tasks = connections.outliers.candidates(stays.into_iter().chain(others), route.sticky);
         let (task, response) = if head::is_grpc(&parts) {
-            send_grpc(connections, tasks, choice, head::for_http2(head)?, body::of_grpc_client(sent)).await?
+            let (head, body) = (head::for_http2(head()?)?, body::of_grpc_client(sent));
+            Box::pin(send_grpc(connections, tasks, choice, head, body)).await?
         } else {
             // Only such a request may be sent again if the connection breaks: the task may have received it.
             let is_repeatable = parts.method.is_safe() && sent.is_end_stream() && protocol.is_none();
             let body = if is_repeatable { None } else { Some(body::of_client(sent)) };
-            send(connections, tasks, choice, &head, body).await?
+            send(connections, tasks, choice, head, body).await?
         };
         visit.task = Some(task);
         let mut response = self.respond(response, switching);

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
-    PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode, Uri, Version};
@@ -18,16 +18,8 @@ use crate::{password, request_rule};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) &'static str);
 
-/// Headers that concern one connection only, besides those that `Connection` names.
-const HOP_BY_HOP: [HeaderName; 7] = [
-    CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    PROXY_AUTHORIZATION,
-    TE,
-    TRANSFER_ENCODING,
-    UPGRADE,
-];
+/// Usual number of headers that the proxy adds to a request.
+const ADDED: usize = 5;
 
 /// Host that a request is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,7 +97,11 @@ fn host<B>(request: &Request<B>) -> Result<Host, Refusal> {
     if name.is_empty() || !name.bytes().all(is_name) || !port.bytes().all(|b| b.is_ascii_digit()) {
         return Err(wrong);
     }
-    Ok(Host { name, sent: HeaderValue::from_bytes(sent).map_err(|_| wrong)? })
+    let sent = match host {
+        Some(host) if target.is_none() => host.clone(),
+        Some(_) | None => HeaderValue::from_bytes(sent).map_err(|_| wrong)?,
+    };
+    Ok(Host { name, sent })
 }
 
 /// Returns the protocol to which an HTTP/1.1 client wants to switch, such as `websocket`.
@@ -145,8 +141,7 @@ pub(crate) fn for_task(
     route: &Route,
 ) -> Result<Request<()>, Refusal> {
     let rules = &route.rules;
-    let mut headers = parts.headers.clone();
-    without_forged(&mut headers);
+    let mut headers = without_forged(&parts.headers);
     origin.describe(&host.sent, &mut headers).map_err(|_| Refusal(BAD, "unknown client"))?;
     headers.insert(HOST, host.sent.clone());
     if let Some(protocol) = upgrade {
@@ -162,33 +157,56 @@ pub(crate) fn for_task(
     }
     let mut request = Request::new(());
     *request.method_mut() = parts.method.clone();
-    *request.uri_mut() = path.parse::<Uri>().map_err(|_| Refusal(BAD, "malformed path"))?;
+    *request.uri_mut() = Uri::try_from(path).map_err(|_| Refusal(BAD, "malformed path"))?;
     *request.headers_mut() = headers;
     Ok(request)
 }
 
-/// Removes the headers of a client that concern only its connection or that a proxy sets, and joins its cookies.
-pub(crate) fn without_forged(headers: &mut HeaderMap) {
-    for_one_hop(headers);
-    let is_forged = |name: &&HeaderName| {
+/// Returns the headers of a client with its cookies joined, and without those that concern only its connection or that a
+/// proxy sets.
+pub(crate) fn without_forged(sent: &HeaderMap) -> HeaderMap {
+    let is_forged = |name: &HeaderName| {
         // Some programs do not distinguish `-` and `_`.
         let name = name.as_str();
         let name = if name.contains('_') { Cow::Owned(name.replace('_', "-")) } else { Cow::Borrowed(name) };
-        name.starts_with("x-forwarded-") || matches!(&*name, "forwarded" | "x-real-ip")
+        name.starts_with("x-forwarded-") || matches!(&*name, "forwarded" | "x-real-ip" | "expect")
     };
-    let forged: Vec<HeaderName> = headers.keys().filter(is_forged).cloned().collect();
-    for name in forged.iter().chain([&EXPECT]) {
+    let mut headers = HeaderMap::with_capacity(sent.keys_len() + ADDED);
+    for (name, value) in sent.iter().filter(|(name, _)| !is_forged(name) && !is_hop_by_hop(name.as_str())) {
+        headers.append(name, value.clone());
+    }
+    for name in named_by_connection(sent) {
         headers.remove(name);
     }
-    join_cookies(headers);
+    join_cookies(&mut headers);
+    headers
 }
 
 /// Removes the headers that concern only the connection on which they came.
 pub(crate) fn for_one_hop(headers: &mut HeaderMap) {
-    let named: Vec<HeaderName> = words(headers, &CONNECTION).filter_map(|word| word.parse().ok()).collect();
-    for name in named.iter().chain(&HOP_BY_HOP) {
+    let always = headers.keys().filter(|name| is_hop_by_hop(name.as_str())).cloned();
+    for name in Vec::from_iter(always.chain(named_by_connection(headers))) {
         headers.remove(name);
     }
+}
+
+/// True for a header that concerns one connection only, even if `Connection` does not name it.
+fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "keep-alive"
+            | "proxy-connection"
+            | "proxy-authorization"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+    )
+}
+
+/// Returns the other headers that concern one connection only.
+fn named_by_connection(headers: &HeaderMap) -> impl Iterator<Item = HeaderName> {
+    words(headers, &CONNECTION).filter(|word| !is_hop_by_hop(word)).filter_map(|word| word.parse().ok())
 }
 
 fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
@@ -198,9 +216,9 @@ fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = 
 
 /// HTTP/2 clients may send each cookie in a header of its own, HTTP/1.1 has one for all (RFC 9113, 8.2.3).
 fn join_cookies(headers: &mut HeaderMap) {
-    let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
-    if cookies.len() > 1
-        && let Ok(all) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+    let cookies = || headers.get_all(COOKIE).into_iter().map(HeaderValue::as_bytes);
+    if cookies().nth(1).is_some()
+        && let Ok(all) = HeaderValue::from_bytes(&Vec::from_iter(cookies()).join(&b"; "[..]))
     {
         headers.insert(COOKIE, all);
     }

@@ -6,13 +6,14 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::rt::{Sleep, Timer};
+use swarm_sys::lock;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -42,6 +43,8 @@ pub(crate) struct Progress {
     has_new_request: AtomicBool,
     has_unsent: AtomicBool,
     has_body: AtomicBool,
+    /// End of the last response.
+    idle_since: Mutex<Option<tokio::time::Instant>>,
 }
 
 impl Progress {
@@ -55,6 +58,14 @@ impl Progress {
     /// True if a request has begun since the last call.
     pub(crate) fn take_request(&self) -> bool {
         self.has_new_request.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn idle_since(&self) -> Option<tokio::time::Instant> {
+        *lock(&self.idle_since)
+    }
+
+    pub(crate) fn set_idle_since(&self, at: tokio::time::Instant) {
+        *lock(&self.idle_since) = Some(at);
     }
 
     /// True while no request is under way.

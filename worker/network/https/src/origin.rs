@@ -30,8 +30,8 @@ pub(crate) struct Origin {
     pub(crate) client: IpAddr,
     /// False if that address is a balancer's, or one that a client may have written.
     pub(crate) is_certain: bool,
-    /// Addresses of the client and of the balancers, for `X-Forwarded-For`.
-    pub(crate) all: String,
+    /// Addresses of the client and of the balancers, for `X-Forwarded-For`; none: the client is the peer.
+    all: Option<String>,
     /// True if the client uses HTTPS.
     pub(crate) is_https: bool,
     /// Host that a trusted balancer names; none: that of the request.
@@ -51,7 +51,7 @@ impl Origin {
             return Origin {
                 client: peer,
                 is_certain: balancer.is_none(),
-                all: peer.to_string(),
+                all: None,
                 is_https,
                 host: None,
                 port: None,
@@ -85,7 +85,7 @@ impl Origin {
         Origin {
             client: real.last().copied().unwrap_or(peer),
             is_certain: sender.is_none() && !is_guessed,
-            all: all.join(", "),
+            all: Some(all.join(", ")),
             is_https,
             host: headers.get(FORWARDED_HOST).cloned(),
             port: headers.get(FORWARDED_PORT).and_then(|port| port.to_str().ok()?.parse().ok()),
@@ -102,8 +102,10 @@ impl Origin {
         let host = self.host.as_ref().unwrap_or(host);
         let (proto, usual_port) = if self.is_https { ("https", HTTPS) } else { ("http", HTTP) };
         let port = self.port.or_else(|| host.to_str().ok()?.rsplit_once(':')?.1.parse().ok());
-        headers.insert(FORWARDED_FOR, HeaderValue::from_str(&self.all)?);
-        headers.insert(REAL_IP, HeaderValue::try_from(self.client.to_string())?);
+        let client = HeaderValue::try_from(self.client.to_string())?;
+        let all = self.all.as_deref().map_or_else(|| Ok(client.clone()), HeaderValue::from_str)?;
+        headers.insert(FORWARDED_FOR, all);
+        headers.insert(REAL_IP, client);
         headers.insert(FORWARDED_PROTO, HeaderValue::from_static(proto));
         headers.insert(FORWARDED_HOST, host.clone());
         headers.insert(FORWARDED_PORT, port.unwrap_or(usual_port).into());
@@ -149,7 +151,7 @@ mod tests {
             }
             headers.insert(FORWARDED_PROTO, "https".parse().unwrap());
             let origin = Origin::of(&headers, peer.parse().unwrap(), false, &trusted);
-            (origin.client.to_string(), origin.all, origin.is_https)
+            (origin.client.to_string(), origin.all.unwrap_or(origin.client.to_string()), origin.is_https)
         };
         let is = |client: &str, all: &str, is_https| (client.to_owned(), all.to_owned(), is_https);
         assert_eq!(origin("1.2.3.4", &["9.9.9.9"]), is("1.2.3.4", "1.2.3.4", false));

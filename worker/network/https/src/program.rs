@@ -34,6 +34,9 @@ use crate::server::{Scheme, Server};
 /// Second argument of the process that stays. The first one starts it and ends, so that the daemon has no child to wait
 /// for.
 const STAY: &str = "stay";
+/// Settings of the allocator. A thread keeps enough small blocks for the requests that it serves at a time. The fast bins are
+/// off, because each allocation of a buffer would merge them.
+const MALLOC: &str = "glibc.malloc.tcache_count=128:glibc.malloc.mxfast=0";
 /// User and group without rights, `nobody` on all systems.
 const NOBODY: u32 = 65_534;
 /// Longest time for requests under way when the process is to end.
@@ -45,7 +48,9 @@ const CONNECTED_WITHIN: Duration = Duration::from_millis(500);
 /// Entry point. Standard input, output and error are those of a [`resident`]. `clock`: for the times of requests.
 pub fn main(mut arguments: impl Iterator<Item = std::ffi::OsString>, clock: impl Clock) -> ExitCode {
     if arguments.next().is_none_or(|word| word != STAY) {
-        return match Command::new("/proc/self/exe").args([ARGUMENT, STAY]).spawn() {
+        let mut command = Command::new("/proc/self/exe");
+        command.args([ARGUMENT, STAY]).env("GLIBC_TUNABLES", MALLOC);
+        return match command.spawn() {
             Ok(_) => ExitCode::SUCCESS,
             Err(e) => failed(&e),
         };

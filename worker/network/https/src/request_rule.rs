@@ -30,7 +30,7 @@ pub(crate) fn target(route: &Route, target: &str, headers: &mut HeaderMap) -> St
         }
     }
     let slash = if rest.starts_with('/') { "" } else { "/" };
-    format!("{}{slash}{rest}", rules.add_path)
+    [&rules.add_path, slash, rest].concat()
 }
 
 /// Sets headers, and removes those without a value.

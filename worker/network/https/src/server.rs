@@ -42,6 +42,8 @@ const PING: Duration = Duration::from_secs(30);
 /// Time for the next request of an idle HTTP/1.1 connection when the process is to end. A connection that is closed at once may
 /// lose a request that is on its way.
 const LINGER: Duration = Duration::from_secs(5);
+/// A connection whose requests follow each other within this time keeps the buffers of hyper for as long.
+const BUSY: Duration = Duration::from_millis(100);
 /// Pause if a connection cannot be accepted, usually because there are no free file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -148,7 +150,7 @@ impl Server {
         self.log.follow(visit, response)
     }
 
-    /// Serves a connection by HTTP/1.1. Before and between its requests it has no buffers of hyper: browsers open connections
+    /// Serves a connection by HTTP/1.1. Before its requests and in pauses it has no buffers of hyper: browsers open connections
     /// ahead, and keep them for minutes.
     async fn serve_http1<T: Transport>(&self, transport: T, client: Peer, scheme: Scheme, limits: Limits) {
         let mut stream = ClientStream::new(transport);
@@ -196,6 +198,8 @@ impl Server {
         settings.max_headers(MOST_HEADERS).max_buf_size(head::LONGEST);
         let mut connection = settings.serve_connection(TokioIo::new(stream), answer).with_upgrades();
         let (mut is_used, mut is_finishing, mut is_complete) = (false, false, false);
+        let is_busy = progress.idle_since().is_some_and(|since| since.elapsed() < BUSY);
+        let mut pause = pin!(sleep(BUSY));
         let is_idle = poll_fn(|context| {
             if !is_finishing && stopped.as_mut().poll(context).is_ready() {
                 is_finishing = true;
@@ -213,9 +217,13 @@ impl Server {
             }
             if progress.take_request() {
                 is_used = true;
-                deadline.as_mut().reset(Instant::now() + limits.next);
+                let now = Instant::now();
+                progress.set_idle_since(now);
+                deadline.as_mut().reset(now + limits.next);
+                pause.as_mut().reset(now + BUSY);
             }
-            if is_used && !is_finishing && progress.is_flushed() {
+            let may_return = is_used && !is_finishing && progress.is_flushed();
+            if may_return && (!is_busy || pause.as_mut().poll(context).is_ready()) {
                 return Poll::Ready(true);
             }
             deadline.as_mut().poll(context).map(|()| false)
@@ -255,9 +263,7 @@ impl Server {
             (None, Scheme::Http) if !self.forwarder.is_decrypted(&request, client.addr) => {
                 self.forwarder.redirect(&request)
             }
-            // In a box, because hyper reserves memory for this future before a head has arrived.
-            (None, Scheme::Http) => Box::pin(self.answer(request, client, false)).await,
-            (None, Scheme::Https) => Box::pin(self.answer(request, client, true)).await,
+            (None, scheme) => self.answer(request, client, matches!(scheme, Scheme::Https)).await,
         };
         if self.stop.is_cancelled() {
             // The client opens another one for its next request.

@@ -48,7 +48,7 @@ impl Forwarder {
         let secured = route.rules.task_tls.as_deref().map(|tls| self.secured(tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
         let tasks = connections.outliers.candidates(route.order(0), false);
-        let (_, response) = send(connections, tasks, choice, &head, None).await.ok()?;
+        let (_, response) = send(connections, tasks, choice, || Ok(head.clone()), None).await.ok()?;
         let body = (response.status() == StatusCode::OK).then(|| response.into_body())?;
         let bytes = Limited::new(body, LONGEST).collect().await.ok()?.to_bytes();
         let text = std::str::from_utf8(&bytes).ok()?.trim_end();

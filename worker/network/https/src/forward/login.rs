@@ -66,8 +66,7 @@ pub(super) fn prepare<B>(
     if crate::path::leads_up(request.uri().path()) {
         return Err(Refusal(StatusCode::BAD_REQUEST, "the path is ambiguous"));
     }
-    let mut headers = request.headers().clone();
-    head::without_forged(&mut headers);
+    let mut headers = head::without_forged(request.headers());
     // It is meant for the proxy, and Authelia reads passwords in it. Tasks never get it.
     if let Some(credentials) = request.headers().get(PROXY_AUTHORIZATION) {
         headers.insert(PROXY_AUTHORIZATION, credentials.clone());
@@ -170,7 +169,7 @@ impl Forwarder {
         *head.uri_mut() = target.parse::<Uri>().ok()?;
         let secured = tls.map(|tls| self.secured(&tls));
         let connections = secured.as_deref().unwrap_or(&self.connections);
-        match send(connections, tasks, Choice::default(), &head, None).await {
+        match send(connections, tasks, Choice::default(), || Ok(head.clone()), None).await {
             Ok((_, response)) => Some(response),
             Err(Refusal(_, reason)) => {
                 debug!(login.host = url.host.as_str(), reason, "authentication service did not respond");

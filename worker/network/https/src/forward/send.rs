@@ -27,12 +27,13 @@ struct Unanswered {
     unsent: Option<Body>,
 }
 
-/// Sends a request to the first task that accepts it. `body`: none if the request may be repeated.
+/// Sends a request to the first task that accepts it. `head`: called for each attempt. `body`: none if the request may be
+/// repeated.
 pub(super) async fn send(
     connections: &Connections,
     mut tasks: Candidates,
     choice: Choice,
-    head: &Request<()>,
+    head: impl Fn() -> Result<Request<()>, Refusal>,
     mut body: Option<Body>,
 ) -> Result<(SocketAddr, Response<Incoming>), Refusal> {
     let is_repeatable = body.is_none();
@@ -40,6 +41,7 @@ pub(super) async fn send(
     let mut choice = Some(choice);
     let mut may_reuse = true;
     while let Some(&first) = tasks.left.front() {
+        let head = head()?;
         let idle = if may_reuse { connections.idle(first, is_repeatable) } else { None };
         let is_reused = idle.is_some();
         may_reuse = !is_reused;
@@ -50,7 +52,7 @@ pub(super) async fn send(
                 let Some((task, stream)) = Box::pin(connections.outliers.connect(&mut tasks)).await else {
                     break;
                 };
-                match connections.open(stream).await {
+                match Box::pin(connections.open(stream)).await {
                     Ok(sender) => (task, sender),
                     Err(e) => {
                         debug!(task.addr = %task, error = %e, "handshake with the task failed");
@@ -89,10 +91,10 @@ async fn send_on(
     connections: &Connections,
     mut sender: Sender,
     to: SocketAddr,
-    head: &Request<()>,
+    head: Request<()>,
     body: Option<Body>,
 ) -> Result<Response<Incoming>, Unanswered> {
-    let request = head.clone().map(|()| body.unwrap_or_else(body::empty));
+    let request = head.map(|()| body.unwrap_or_else(body::empty));
     let response = sender.try_send_request(request).await.map_err(|mut e| {
         let unsent = e.take_message().map(Request::into_body);
         Unanswered { error: e.into_error(), unsent }

@@ -158,12 +158,31 @@ async fn hyper_gives_an_idle_connection_back_with_what_it_has_read() {
     assert_eq!(rest, &UNKNOWN[..9]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn hyper_keeps_a_busy_connection_until_it_pauses() {
+    let (bed, (listener, addr)) = (Bed::new().await, listen().await);
+    let mut client = TcpStream::connect(addr).await.unwrap();
+    let mut stream = ClientStream::new(listener.accept().await.unwrap().0);
+    client.write_all(UNKNOWN).await.unwrap();
+    let (peer, limits) = (Peer { addr: addr.ip(), is_guessed: false }, Limits::OF_CLIENT);
+    let (deadline, stopped) = (pin!(sleep(limits.first)), pin!(std::future::pending::<()>()));
+    stream.readable().await.unwrap();
+    stream.progress.set_idle_since(Instant::now());
+    let served = Box::pin(bed.server.until_idle(stream, peer, Scheme::Http, limits, deadline, stopped));
+    let idle = served.await.unwrap();
+    let kept = idle.progress.idle_since().unwrap().elapsed();
+    assert!((BUSY..BUSY * 2).contains(&kept), "{kept:?}");
+}
+
 #[tokio::test]
 async fn a_head_may_begin_with_the_request_before_it() {
     let bed = Bed::new().await;
     let mut client = bed.connect(NAME, b"http/1.1").await.unwrap();
     let mut rest = UNKNOWN;
-    for cut in 0..UNKNOWN.len() {
+    // After a pause, hyper gives the connection back. Without one, it keeps it.
+    let cuts = |pause| (0..UNKNOWN.len()).map(move |cut| (cut, pause));
+    for (cut, pause) in cuts(BUSY * 2).chain(cuts(Duration::ZERO)) {
+        pass(pause).await;
         client.write_all(&[rest, &UNKNOWN[..cut]].concat()).await.unwrap();
         let answer = until(&mut client, NO_SERVICE).await;
         assert!(answer.starts_with("HTTP/1.1 404"), "{cut}: {answer}");
