@@ -4,6 +4,7 @@
 mod audit;
 mod forwarded;
 mod look;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -242,7 +243,7 @@ impl Engine {
         self.begin(places, &mut works);
         for (place, work) in &mut works {
             if let Some(netns) = self.namespaces.get_mut(place) {
-                settings(netns, &self.home, false, work);
+                settings::write(netns, &self.home, false, work);
             }
         }
         let mut outside = links::remove(&mut self.namespaces, &mut works);
@@ -258,7 +259,7 @@ impl Engine {
             let Some(netns) = self.namespaces.get_mut(&place) else { continue };
             sync::tables(netns, &work.created, &mut work.outcome);
             sync::raise(netns, &work.have, &work.created, &mut work.outcome);
-            settings(netns, &self.home, true, &mut work);
+            settings::write(netns, &self.home, true, &mut work);
             if !work.has_paths {
                 sync::new_paths(netns, &work.have.namespace, &mut work.outcome);
             }
@@ -379,10 +380,4 @@ impl Engine {
 /// Returns the number under which epoll reports a socket.
 fn token(socket: &Socket) -> u64 {
     socket.fd().as_raw_fd().unsigned_abs().into()
-}
-
-fn settings(netns: &mut Netns, home: &File, is_last: bool, work: &mut Work) {
-    if let Err(err) = sync::settings(netns, &work.have, home, is_last, &mut work.outcome) {
-        work.outcome.fail(format!("enter the namespace for its settings: {err}"));
-    }
 }

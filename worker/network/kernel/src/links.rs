@@ -19,6 +19,8 @@ pub(crate) struct Work {
     pub(crate) have: Have,
     /// Devices that were created meanwhile.
     pub(crate) created: BTreeSet<String>,
+    /// Sysctls that were right before the devices were changed, without any write that could have affected them.
+    pub(crate) right_sysctls: BTreeSet<String>,
     /// True if new addresses, routes, rules and neighbours are already added.
     pub(crate) has_paths: bool,
     pub(crate) outcome: Outcome,

@@ -1,7 +1,6 @@
 //! Changes the contents of one namespace to those of the plan. [`crate::links`] creates and removes the links.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 
 use nix::errno::Errno;
@@ -15,7 +14,7 @@ use crate::nft::dump;
 use crate::nft::wire;
 use crate::nft::{LowTables, lower};
 use crate::route::{self, To};
-use crate::{describe, link, sysctl};
+use crate::{describe, link};
 use swarm_sys::netlink::Buffer;
 use swarm_sys::netlink::{Refusal, Socket, errno_of};
 
@@ -364,29 +363,4 @@ fn one_by_one(netns: &mut Netns, changes: &[TableChange<'_>], outcome: &mut Outc
             }
         }
     }
-}
-
-/// Writes the sysctls that are not known to be right. `is_last`: devices exist by now, so failures are reported; before,
-/// they are expected.
-pub(crate) fn settings(
-    netns: &Netns,
-    have: &Have,
-    home: &std::fs::File,
-    is_last: bool,
-    outcome: &mut Outcome,
-) -> io::Result<()> {
-    let (want, have) = (&netns.want, &have.namespace);
-    let is_missing =
-        |device: &str| !is_last && want.links.contains_key(device) && !have.links.contains_key(device);
-    // The kernel looks a path up among those of all namespaces, so that each access takes longer with each task.
-    let due = want.sysctls.iter().filter(|(key, value)| {
-        have.sysctls.get(*key) != Some(*value) && !sysctl::device(key).is_some_and(is_missing)
-    });
-    let due = due.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let (written, failed) = sysctl::apply(&netns.file, home, &due)?;
-    outcome.changed += written;
-    for (key, err) in failed.into_iter().filter(|_| is_last) {
-        outcome.fail(format!("set net/{key} to {}: {err}", netns.want.sysctls[&key]));
-    }
-    Ok(())
 }

@@ -57,8 +57,8 @@ use crate::tunnel::Keeper;
 /// Interval of checks for changes that cause no event: addresses and packet sizes of the host, a port that a
 /// program released, a due step of a key change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Interval of checks of the host's IPv6 settings while no pass reads them.
-const LOOK_AT_IPV6_EVERY: Duration = Duration::from_secs(5);
+/// Interval of checks of a member's site, and of its IPv6 settings while no pass reads them.
+const LOOK_CLOSELY_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) type Watched = (
     watch::Sender<Arc<Tasks>>,
@@ -95,6 +95,7 @@ pub(crate) struct Engine {
     /// Path of the file that lists the host's resolvers.
     resolv_conf: PathBuf,
     site: Vec<SitePrefix>,
+    site_seen_at: Instant,
     /// Addresses of the underlay's device, as of the last pass or check.
     host_addrs: Vec<IpAddr>,
     tasks: Arc<Tasks>,
@@ -170,6 +171,7 @@ impl Engine {
             ipv6_seen_at: Instant::now(),
             wires: MtuProbe::open(settings.state_dir.join("width")),
             site: site::look(&settings.resolv_conf),
+            site_seen_at: Instant::now(),
             host_addrs: Vec::new(),
             resolv_conf: settings.resolv_conf.clone(),
             tasks,
@@ -336,6 +338,7 @@ impl Engine {
     }
 
     async fn pass(&mut self) {
+        self.tunnel.doubt();
         self.look_at_host();
         self.converge().await;
     }
@@ -449,8 +452,10 @@ impl Engine {
         for (id, done) in std::mem::take(&mut self.late) {
             self.finish(Waiting::Attached(id, done)).await;
         }
-        // A node outside of a cluster needs this too: it may create a cluster.
-        self.site = site::look(&self.resolv_conf);
+        // A node outside of a cluster may create one at any moment.
+        if self.set.own.is_none() || self.site_seen_at.elapsed() >= LOOK_CLOSELY_EVERY {
+            (self.site, self.site_seen_at) = (site::look(&self.resolv_conf), Instant::now());
+        }
         if self.set.own.is_none() {
             let mtu = self.facts.bridge_mtu();
             self.look_at_host();
@@ -473,7 +478,7 @@ impl Engine {
             let ports = self.with_own(port::published(&self.set, &self.tasks));
             self.holds.update(&ports).await;
         }
-        if self.ipv6_seen_at.elapsed() >= LOOK_AT_IPV6_EVERY {
+        if self.ipv6_seen_at.elapsed() >= LOOK_CLOSELY_EVERY {
             self.look_at_host();
         } else {
             self.look_at_devices();

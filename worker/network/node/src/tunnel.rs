@@ -51,6 +51,8 @@ pub(crate) struct Keeper {
     /// Error that prevented a step of a key change.
     stuck: Option<String>,
     refused: Option<String>,
+    /// True if the next update must compare the device with its settings.
+    is_doubted: bool,
     /// Nodes that did not answer at the last check, and the time of that check.
     silent: Silent,
     checked_at: Instant,
@@ -75,6 +77,7 @@ impl Keeper {
             peers: None,
             stuck: None,
             refused: None,
+            is_doubted: true,
             silent: Silent::new(),
             checked_at: Instant::now(),
             sharing: BTreeMap::new(),
@@ -97,10 +100,17 @@ impl Keeper {
         let mtu = tunnel_mtu(common_mtu(own, facts), underlay.is_some_and(|addr| addr.is_ipv6()));
         self.port = self.given.unwrap_or(defaults::tunnel_port(own.data_port));
         self.carrier.set_port(self.port);
-        if is_wanted(set) && self.carrier.keep(own.index, mtu, &self.keys.own()) {
+        let is_same = self.carrier.index() == Some(own.index) && self.carrier.mtu() == Some(mtu);
+        let is_due = std::mem::take(&mut self.is_doubted) || !is_same;
+        if is_due && is_wanted(set) && self.carrier.keep(own.index, mtu, &self.keys.own()) {
             self.peers = None;
         }
         self.set_peers(set);
+    }
+
+    /// Makes the next update repair the tunnel. Other updates are too frequent to read its device.
+    pub(crate) fn doubt(&mut self) {
+        self.is_doubted = true;
     }
 
     /// Removes the tunnel if no network needs it. Called after the kernel's networks match the set.
