@@ -93,6 +93,10 @@ impl Step {
         let leaving = Some(Fleet::start(&rig, &tokens, 0..lost).await?);
         let mut step = Step { staying, leaving, rig, workload, agents, rows: Vec::new() };
         step.until_connected("").await?;
+        // An agent is connected before its state is committed, and that change must not count as a failure.
+        while states(&api).await?.iter().any(|(_, state, _)| *state != State::Ready) {
+            pause(began, "all agents to be Ready").await?;
+        }
         step.push(seconds("until all agents have joined", began).diagnostic());
         Ok(step)
     }

@@ -21,6 +21,14 @@ pub(super) const NAME: &str = "swarmd";
 /// Name of the certificate.
 pub(super) const HOST: &str = "bench.example";
 
+/// The headers that swarmd sets, as Caddy and Traefik do by default.
+const NGINX_HEADERS: &str = "proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr; \
+    proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; \
+    proxy_set_header X-Forwarded-Host $host; proxy_set_header X-Forwarded-Port $server_port;";
+const HAPROXY_HEADERS: &str = "  option forwardfor\n  http-request set-header X-Real-IP %[src]\n  \
+    http-request set-header X-Forwarded-Proto https\n  http-request set-header X-Forwarded-Host %[req.hdr(host)]\n  \
+    http-request set-header X-Forwarded-Port %[dst_port]\n";
+
 /// A running proxy.
 pub(super) struct Proxy {
     pub(super) name: &'static str,
@@ -74,7 +82,7 @@ impl Proxies {
             "upstream tasks {{ server {server}; keepalive 64; }}
              server {{ listen {nginx} ssl; ssl_protocols TLSv1.3; {tls} access_log {}/access.log;
              location / {{ proxy_pass http://tasks; proxy_http_version 1.1; proxy_set_header Connection \"\";
-             proxy_max_temp_file_size 0; }} }}",
+             {NGINX_HEADERS} proxy_max_temp_file_size 0; }} }}",
             dir.display()
         );
         let mut peers = vec![
@@ -149,7 +157,7 @@ fn start_haproxy(dir: &Path, listen: SocketAddr, server: SocketAddr) -> Result<R
     let text = format!(
         "global\n  maxconn 8000\n  log {0}/haproxy.sock local0\ndefaults\n  mode http\n  log global\n  \
          option httplog\n  timeout connect 5s\n  timeout client 60s\n  timeout server 30s\nlisten bench\n  \
-         bind {listen} ssl crt {0}/both.pem\n  server task {server}\n",
+         bind {listen} ssl crt {0}/both.pem\n{HAPROXY_HEADERS}  server task {server}\n",
         dir.display()
     );
     fs::write(&file, text)?;
