@@ -6,7 +6,8 @@
 //! Start:   [`Networks::register`], [`Networks::observe`], [`Networks::flush`].
 //!
 //! A node gets the networks of its tasks, and the ingress network as soon as any service has a port there; the nodes
-//! that take part in the same networks; and its own settings.
+//! that take part in the same networks; and its own settings. In a large cluster, it gets a [`subset`] of the tasks on the
+//! ingress network.
 
 mod accepting;
 mod batch;
@@ -16,20 +17,17 @@ mod membership;
 mod part;
 mod peers;
 mod standalone;
+mod subset;
 mod superseded;
 mod topology;
 mod withdrawal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use swarm_types::defaults;
 use swarm_types::domain::acme::DomainCertificates;
-use swarm_types::id::{NetworkId, NodeId, SessionId, TaskId};
-use swarm_types::network::endpoint::EndpointMode;
+use swarm_types::id::{NetworkId, NodeId, SessionId};
 use swarm_types::network::set::{NetworkChange, NetworkProblem, NetworksMessage, SelfPart};
-use swarm_types::task::Task;
 use swarm_types::task::assignment::AssignmentsKind;
 use swarm_types::time::Timestamp;
 
@@ -39,6 +37,7 @@ use crate::store::{Event, Object, View};
 use batch::Batches;
 use keys::{Keys, Unconfirmed};
 use peers::PeerSet;
+use subset::{Scope, Subsets};
 use topology::{Topology, TopologyChange};
 use withdrawal::Withdrawals;
 
@@ -60,6 +59,8 @@ struct Stream {
     applied: u64,
     own: Option<Arc<SelfPart>>,
     networks: BTreeSet<NetworkId>,
+    /// Applies while `networks` has the ingress network.
+    scope: Scope,
     /// Other nodes that this one was sent.
     peers: PeerSet,
     unconfirmed: Unconfirmed,
@@ -69,6 +70,8 @@ struct Stream {
 #[derive(Debug, Clone, Default)]
 pub struct Networks {
     topology: Topology,
+    /// Exists once a node has needed it.
+    subsets: Option<Subsets>,
     streams: BTreeMap<NodeId, Stream>,
     batches: Batches,
     withdrawals: Withdrawals,
@@ -175,13 +178,14 @@ impl Networks {
         }
         self.problems.retain(|node, _| view.node(node).is_some());
         let mut out: BTreeMap<NodeId, Vec<NetworkChange>> = BTreeMap::new();
-        self.spread(&delta, &mut out);
-        let mut urgent = self.concerned(&delta);
+        let mut urgent = self.spread(view, &delta, &mut out);
         for node in self.others(&delta) {
             let changes = self.catch_up(view, node, &delta.peers);
+            if changes.iter().any(|change| !self.may_wait(change, &delta)) {
+                urgent.insert(node);
+            }
             if !changes.is_empty() {
                 out.entry(node).or_default().extend(changes);
-                urgent.insert(node);
             }
         }
         let mut deliveries = Vec::new();
@@ -208,32 +212,63 @@ impl Networks {
         deliveries
     }
 
-    /// Returns the nodes that need their changes at once: those about their own tasks, and those that end new connections.
-    fn concerned(&self, delta: &TopologyChange) -> BTreeSet<NodeId> {
-        let mut nodes: BTreeSet<NodeId> =
-            delta.urgent.iter().flat_map(|id| self.subscribers_of(id)).collect();
-        for change in delta.changes.values().flatten() {
-            if let NetworkChange::PutEndpoint(_, endpoint) = change {
-                nodes.insert(endpoint.node);
+    /// Adds the changes on each network to the messages for its nodes. Returns the nodes that need them at once: those about
+    /// their own tasks, and those that end new connections.
+    fn spread(
+        &mut self,
+        view: &View,
+        delta: &TopologyChange,
+        out: &mut BTreeMap<NodeId, Vec<NetworkChange>>,
+    ) -> BTreeSet<NodeId> {
+        let mut urgent = BTreeSet::new();
+        self.subsets.take_if(|subsets| Some(subsets.network) != self.topology.ingress);
+        for (network, changes) in &delta.changes {
+            let subsets = self.subsets.as_mut().filter(|subsets| subsets.network == *network);
+            let net = self.topology.networks.get(network);
+            let divided =
+                subsets.zip(net).map(|(subsets, net)| subsets.update(view, net, changes, &delta.lost));
+            for (node, scope) in self.subscribers_of(network) {
+                let is_urgent = if let (Some(divided), Scope::Subset(number)) = (&divided, scope) {
+                    let mut own = divided.for_node(&node, number).cloned().peekable();
+                    let is_urgent = divided.is_urgent(number);
+                    if is_urgent || own.peek().is_some() {
+                        out.entry(node).or_default().extend(own);
+                    }
+                    is_urgent
+                } else {
+                    out.entry(node).or_default().extend_from_slice(changes);
+                    delta.urgent.contains(network)
+                };
+                urgent.extend(is_urgent.then_some(node));
+            }
+            for change in changes {
+                if let NetworkChange::PutEndpoint(_, endpoint) = change {
+                    urgent.insert(endpoint.node);
+                }
             }
         }
-        nodes
+        urgent
     }
 
-    /// Adds the changes on a network to the messages for its nodes.
-    fn spread(&self, delta: &TopologyChange, out: &mut BTreeMap<NodeId, Vec<NetworkChange>>) {
-        for (network, changes) in &delta.changes {
-            for node in self.subscribers_of(network) {
-                out.entry(node).or_default().extend_from_slice(changes);
-            }
-        }
+    /// True for a change of the peers that a node of a large cluster gets with its next batch. It needs a new peer only with
+    /// that peer's tasks, which wait too.
+    fn may_wait(&self, change: &NetworkChange, delta: &TopologyChange) -> bool {
+        let is_updated =
+            |node: &NodeId| self.topology.peers.position(node).is_some_and(|at| delta.peers.contains(at));
+        let may_wait = match change {
+            NetworkChange::PutPeer(peer) => !is_updated(&peer.node) || delta.lost.contains(&peer.node),
+            NetworkChange::RemovePeer(node) => self.topology.nodes.contains(node),
+            _ => false,
+        };
+        may_wait && !self.topology.spread.is_zero()
     }
 
     /// Returns the nodes that know a network and still take part in it.
-    fn subscribers_of(&self, network: &NetworkId) -> Vec<NodeId> {
-        let has_network =
-            |node: &NodeId| self.streams.get(node).is_some_and(|s| s.networks.contains(network));
-        self.topology.participants(network).into_iter().filter(has_network).collect()
+    fn subscribers_of(&self, network: &NetworkId) -> impl Iterator<Item = (NodeId, Scope)> {
+        self.topology.participants(network).into_iter().filter_map(|node| {
+            let stream = self.streams.get(&node).filter(|stream| stream.networks.contains(network))?;
+            Some((node, stream.scope))
+        })
     }
 
     /// Returns the nodes for which more than the content of a network may have changed.
@@ -268,11 +303,25 @@ impl Networks {
         stream.peers.remove_all(updated);
         changes.extend(peers.difference(&stream.peers).map(|at| NetworkChange::PutPeer(peer(at).clone())));
         stream.peers = peers;
+        let ingress = self.topology.ingress.filter(|id| wanted.contains(id));
+        let had = ingress.filter(|id| stream.networks.contains(id)).map(|_| stream.scope);
+        // A node that has all tasks may have connections to each.
+        let keeps_all = had == Some(Scope::All) && self.topology.published().is_some();
+        stream.scope = if keeps_all { Scope::All } else { Scope::of(view, &node) };
+        let net = ingress.and_then(|id| self.topology.networks.get(&id));
+        let is_divided = stream.scope != Scope::All || had.is_some_and(|had| had != Scope::All);
+        let subsets = net.filter(|_| is_divided);
+        let subsets = subsets.map(|net| &*self.subsets.get_or_insert_with(|| Subsets::restore(view, net)));
         for id in wanted.difference(&stream.networks) {
             let Some(net) = self.topology.networks.get(id) else { continue };
             changes.push(NetworkChange::PutNetwork(net.part.clone()));
-            changes.extend(net.endpoints.values().map(|e| NetworkChange::PutEndpoint(*id, e.clone())));
+            if subsets.is_none_or(|subsets| subsets.network != *id) {
+                changes.extend(net.endpoints.values().map(|e| NetworkChange::PutEndpoint(*id, e.clone())));
+            }
             changes.extend(net.services.values().map(|s| NetworkChange::PutService(*id, s.clone())));
+        }
+        if let Some(subsets) = subsets.filter(|_| had != Some(stream.scope)) {
+            changes.extend(subsets.rescope(node, had, stream.scope));
         }
         stream.networks = wanted;
         changes
@@ -309,71 +358,9 @@ impl Networks {
     }
 }
 
-/// Tasks that all nodes must remove from their rules before they are stopped.
-impl Networks {
-    /// Keeps a task back from its node while others still send it connections, and returns true if so.
-    /// [`Networks::take_released`] returns the task later.
-    pub fn keep_back(&mut self, task: &Arc<Task>) -> bool {
-        self.withdrawals.keep_back(task)
-    }
-
-    /// True if the task is kept back now: its node may not know yet that it must stop.
-    pub fn is_kept_back(&self, task: &TaskId) -> bool {
-        self.withdrawals.is_held(task)
-    }
-
-    /// Returns the tasks that may now be sent to their nodes.
-    pub fn take_released(&mut self, now: Timestamp) -> Vec<Arc<Task>> {
-        self.withdrawals.take_released(now)
-    }
-
-    /// Returns the latest time for the next call of [`Networks::take_released`] and [`Networks::take_due`].
-    pub fn next_deadline(&self) -> Option<Timestamp> {
-        self.withdrawals.next_deadline().into_iter().chain(self.batches.first().map(|(at, _)| at)).min()
-    }
-
-    /// Returns the time for which a task continues after all nodes have removed it. If clients find it by DNS, they may
-    /// use an earlier answer until its TTL is over.
-    fn settle_of(&self, task: &TaskId) -> Duration {
-        let by_name = |id: &NetworkId| {
-            let net = self.topology.networks.get(id).filter(|net| !net.part.ingress);
-            let service = net.and_then(|net| net.services.get(&net.endpoints.get(task)?.service));
-            service.is_some_and(|service| service.mode == EndpointMode::Dnsrr)
-        };
-        let is_by_name = self.topology.networks_of_task(task).iter().any(by_name);
-        let kept = if is_by_name { u64::from(defaults::NAME_TTL) } else { 0 };
-        defaults::WITHDRAW_SETTLE + Duration::from_secs(kept)
-    }
-
-    fn is_exposed(&self, task: &Task) -> bool {
-        let on = |id: &NetworkId| {
-            self.topology.networks.get(id).is_some_and(|n| n.endpoints.contains_key(&task.id))
-        };
-        self.topology.networks_of_task(&task.id).iter().any(on)
-    }
-
-    /// Returns the nodes that may send connections to the task, each with the number of the set that ends this. A Ready
-    /// node without a session gets the change when it registers. One that has confirmed all its sets did not get a new one,
-    /// and would never confirm again.
-    fn waiting_for(&self, view: &View, task: &TaskId, delta: &TopologyChange) -> BTreeMap<NodeId, u64> {
-        // Most tasks are on the ingress network only for outbound access, and so are most nodes.
-        let is_known_on = |id: &&NetworkId| {
-            let has_task =
-                self.topology.networks.get(*id).is_some_and(|net| net.endpoints.contains_key(task));
-            has_task || delta.removed.contains(&(**id, *task))
-        };
-        let networks = self.topology.networks_of_task(task).iter().filter(is_known_on);
-        let here = networks.flat_map(|network| self.topology.participants(network));
-        let answers: BTreeSet<NodeId> = here.filter(|node| withdrawal::is_ready(view, node)).collect();
-        let version = |node: &NodeId| match self.streams.get(node) {
-            Some(stream) => (stream.applied < stream.sent).then_some(stream.sent),
-            None => Some(u64::MAX),
-        };
-        answers.into_iter().filter_map(|node| Some((node, version(&node)?))).collect()
-    }
-}
-
 #[cfg(test)]
 mod churn_tests;
+#[cfg(test)]
+mod subset_tests;
 #[cfg(test)]
 mod tests;

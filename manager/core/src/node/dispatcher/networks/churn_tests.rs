@@ -1,6 +1,8 @@
 //! Nodes, tasks and keys come and go at random, several in one commit. Each node's set is compared with one that is computed
 //! from the store alone.
 
+use std::time::Duration;
+
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::network::endpoint::Port;
@@ -8,6 +10,7 @@ use swarm_types::network::set::NetworkSet;
 use swarm_types::network::{Attachment, Network};
 use swarm_types::node::{Node, Role};
 use swarm_types::service::Service;
+use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
 
@@ -15,22 +18,22 @@ use super::*;
 use crate::plan::Plan;
 use crate::reason::Reason;
 
-const WHY: Reason = Reason::KeysDue;
+pub(super) const WHY: Reason = Reason::KeysDue;
 /// More than fit into one word of a [`PeerSet`].
 const NODES: u64 = 90;
 const NETWORKS: u64 = 12;
 const TASKS: u64 = 150;
 
 #[derive(Default)]
-struct World {
-    view: View,
-    networks: Networks,
-    sets: BTreeMap<NodeId, NetworkSet>,
-    now: Timestamp,
+pub(super) struct World {
+    pub(super) view: View,
+    pub(super) networks: Networks,
+    pub(super) sets: BTreeMap<NodeId, NetworkSet>,
+    pub(super) now: Timestamp,
 }
 
 impl World {
-    fn commit(&mut self, change: impl FnOnce(&mut Plan)) {
+    pub(super) fn commit(&mut self, change: impl FnOnce(&mut Plan)) {
         self.now = self.now.plus(Duration::from_secs(2));
         let mut plan = Plan::new(self.view.clone(), self.now);
         change(&mut plan);
@@ -41,7 +44,7 @@ impl World {
         self.receive(deliveries);
     }
 
-    fn register(&mut self, node: NodeId) {
+    pub(super) fn register(&mut self, node: NodeId) {
         let complete = self.networks.register(&self.view, node, "s".into());
         self.receive(vec![complete]);
     }
@@ -52,7 +55,7 @@ impl World {
         self.receive(deliveries);
     }
 
-    fn receive(&mut self, deliveries: Vec<NetworksDelivery>) {
+    pub(super) fn receive(&mut self, deliveries: Vec<NetworksDelivery>) {
         deliveries.iter().for_each(|one| self.sets.entry(one.node).or_default().take(&one.message));
     }
 
@@ -61,7 +64,7 @@ impl World {
     }
 }
 
-fn put_node(plan: &mut Plan, name: &str, index: u16, key: &str) {
+pub(super) fn put_node(plan: &mut Plan, name: &str, index: u16, key: &str) {
     let mut node = testing::node(name);
     (node.index, node.status.addr) = (index, "192.0.2.1".into());
     node.description.network.keys = vec![key.to_owned()];
@@ -77,7 +80,7 @@ fn put_task(plan: &mut Plan, id: &str, node: &str, network: &str) {
     plan.put_task(task, WHY);
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     let mut world = World::default();
     world.commit(|plan| {
         plan.put_cluster(Cluster { id: "c".into(), ..Cluster::default() }, WHY);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_types::network::set::{NetworkChange, NetworkPart, ServiceEndpoint, TaskEndpoint};
-use swarm_types::node::Role;
+use swarm_types::node::{NodeState, Role};
 
 use super::accepting::Accepting;
 use super::domains::Domains;
@@ -83,6 +83,8 @@ pub(super) struct TopologyChange {
     pub(super) moved: BTreeSet<NetworkId>,
     /// Networks with changes that their nodes must apply at once.
     pub(super) urgent: BTreeSet<NetworkId>,
+    /// Nodes of a large cluster that are Down. The end of their tasks is not urgent: other nodes avoid them already.
+    pub(super) lost: BTreeSet<NodeId>,
     /// Nodes that have left a network.
     pub(super) left: BTreeSet<NodeId>,
     /// Peers whose data has changed.
@@ -214,6 +216,9 @@ impl Topology {
         let joined = || self.joined.get(id).into_iter().flatten();
         tasks.extend(joined().filter_map(|network| self.networks.get(network)?.local.get(id)).flatten());
         delta.nodes.insert(*id);
+        if size::is_large(view) && node.is_some_and(|node| node.status.state == NodeState::Down) {
+            delta.lost.insert(*id);
+        }
         match node.map_or(0, |node| node.description.network.mtu) {
             0 => self.mtus.remove(id),
             mtu => self.mtus.insert(*id, mtu),
@@ -323,7 +328,8 @@ impl Topology {
             });
             put_endpoint(net, network, *id, endpoint, delta);
         }
-        if served && task.is_some_and(|task| task.is_stopping()) && !self.is_served(id) {
+        let must_stop = task.is_some_and(|task| task.is_stopping() && !delta.lost.contains(&task.node));
+        if served && must_stop && !self.is_served(id) {
             delta.withdrawn.insert(*id);
         }
     }
@@ -359,7 +365,8 @@ pub(super) fn put_endpoint(
     now: Option<TaskEndpoint>,
     delta: &mut TopologyChange,
 ) {
-    if net.endpoints.get(&id).is_some_and(|old| old.serving) && !now.as_ref().is_some_and(|now| now.serving) {
+    let served = net.endpoints.get(&id).is_some_and(|old| old.serving && !delta.lost.contains(&old.node));
+    if served && !now.as_ref().is_some_and(|now| now.serving) {
         delta.urgent.insert(network);
     }
     match (now, net.endpoints.get(&id)) {

@@ -11,11 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::defaults;
-use swarm_types::id::{NodeId, TaskId};
+use swarm_types::id::{NetworkId, NodeId, TaskId};
+use swarm_types::network::endpoint::EndpointMode;
 use swarm_types::node::NodeState;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
+use super::Networks;
+use super::topology::TopologyChange;
 use crate::store::View;
 
 #[derive(Debug, Clone)]
@@ -60,7 +63,7 @@ pub(super) struct Withdrawals {
 }
 
 /// True if the node is in state Ready.
-pub(super) fn is_ready(view: &View, node: &NodeId) -> bool {
+fn is_ready(view: &View, node: &NodeId) -> bool {
     view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
 }
 
@@ -164,5 +167,74 @@ impl Withdrawals {
             }
         }
         held.task
+    }
+}
+
+/// Tasks that all nodes must remove from their rules before they are stopped.
+impl Networks {
+    /// Keeps a task back from its node while others still send it connections, and returns true if so.
+    /// [`Networks::take_released`] returns the task later.
+    pub fn keep_back(&mut self, task: &Arc<Task>) -> bool {
+        self.withdrawals.keep_back(task)
+    }
+
+    /// True if the task is kept back now: its node may not know yet that it must stop.
+    pub fn is_kept_back(&self, task: &TaskId) -> bool {
+        self.withdrawals.is_held(task)
+    }
+
+    /// Returns the tasks that may now be sent to their nodes.
+    pub fn take_released(&mut self, now: Timestamp) -> Vec<Arc<Task>> {
+        self.withdrawals.take_released(now)
+    }
+
+    /// Returns the latest time for the next call of [`Networks::take_released`] and [`Networks::take_due`].
+    pub fn next_deadline(&self) -> Option<Timestamp> {
+        self.withdrawals.next_deadline().into_iter().chain(self.batches.first().map(|(at, _)| at)).min()
+    }
+
+    /// Returns the time for which a task continues after all nodes have removed it. If clients find it by DNS, they may
+    /// use an earlier answer until its TTL is over.
+    pub(super) fn settle_of(&self, task: &TaskId) -> Duration {
+        let by_name = |id: &NetworkId| {
+            let net = self.topology.networks.get(id).filter(|net| !net.part.ingress);
+            let service = net.and_then(|net| net.services.get(&net.endpoints.get(task)?.service));
+            service.is_some_and(|service| service.mode == EndpointMode::Dnsrr)
+        };
+        let is_by_name = self.topology.networks_of_task(task).iter().any(by_name);
+        let kept = if is_by_name { u64::from(defaults::NAME_TTL) } else { 0 };
+        defaults::WITHDRAW_SETTLE + Duration::from_secs(kept)
+    }
+
+    pub(super) fn is_exposed(&self, task: &Task) -> bool {
+        let on = |id: &NetworkId| {
+            self.topology.networks.get(id).is_some_and(|n| n.endpoints.contains_key(&task.id))
+        };
+        self.topology.networks_of_task(&task.id).iter().any(on)
+    }
+
+    /// Returns the nodes that may send connections to the task, each with the number of the set that ends this. A Ready
+    /// node without a session gets the change when it registers. One that has confirmed all its sets did not get a new one,
+    /// and would never confirm again.
+    pub(super) fn waiting_for(
+        &self,
+        view: &View,
+        task: &TaskId,
+        delta: &TopologyChange,
+    ) -> BTreeMap<NodeId, u64> {
+        // Most tasks are on the ingress network only for outbound access, and so are most nodes.
+        let is_known_on = |id: &&NetworkId| {
+            let has_task =
+                self.topology.networks.get(*id).is_some_and(|net| net.endpoints.contains_key(task));
+            has_task || delta.removed.contains(&(**id, *task))
+        };
+        let networks = self.topology.networks_of_task(task).iter().filter(is_known_on);
+        let here = networks.flat_map(|network| self.topology.participants(network));
+        let answers: BTreeSet<NodeId> = here.filter(|node| is_ready(view, node)).collect();
+        let version = |node: &NodeId| match self.streams.get(node) {
+            Some(stream) => (stream.applied < stream.sent).then_some(stream.sent),
+            None => Some(u64::MAX),
+        };
+        answers.into_iter().filter_map(|node| Some((node, version(&node)?))).collect()
     }
 }
