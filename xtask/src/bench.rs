@@ -14,11 +14,14 @@ pub fn run(words: &[&str]) -> Result<()> {
     if web::has_node() {
         web::install()?;
     }
-    cargo(&["build", "--release", "-p", "swarm-node", "-p", "swarm-worker-shim", "-p", "swarm-ctl"])?;
+    // In separate calls, the crates would get different features, and most would be built twice.
+    let packages = ["swarm-node", "swarm-worker-shim", "swarm-ctl", "swarm-tests-bench"];
+    let mut build = vec!["build", "--release"];
+    build.extend(packages.iter().flat_map(|package| ["-p", package]));
+    cargo(&build)?;
     cargo(&["build", "--release", "-p", "swarm-manager-core", "--example", "schedule_bench"])?;
     let names = ["-p", "swarm-worker-network-dns", "--features", "testing", "--example", "dns_bench"];
     cargo(&[["build", "--release"].as_slice(), &names].concat())?;
-    cargo(&["build", "--release", "-p", "swarm-tests-bench", "--bin", "bench"])?;
     let programs = built("release")?;
     show(Command::new(programs.join("bench")).args(words).env("SWARM_BIN_DIR", &programs))
 }
