@@ -121,7 +121,7 @@ impl Step {
         self.push(latency("scaling", scaling));
         self.push(latency("inspecting", inspecting).diagnostic());
         let changed = states(&api).await?.difference(&nodes).count();
-        self.push(none("living nodes given up in the deploy", changed).diagnostic());
+        self.push(none("living nodes given up in the deploy", changed));
         self.push(row("CPU of all agents", Unit::CpuSeconds, usage.cpu_s - agents).diagnostic());
         self.push(row("memory of all agents", Unit::MiB, usage.memory_mib).diagnostic());
         if let Some(worker) = self.rig.cluster.daemon_pid("w1") {
@@ -163,9 +163,9 @@ impl Step {
         self.push(seconds("until all agents are connected again", began));
         sleep(AFTERMATH * 2).await;
         let changed = states(&api).await?.difference(&nodes).count();
-        self.push(none("living nodes given up", changed));
+        self.push(none("living nodes given up after that", changed));
         let new = self.workload.task_ids(&api).await?.difference(&tasks).count();
-        self.push(none("tasks replaced", new));
+        self.push(none("tasks replaced after that", new));
         let memory = cpu::memory(self.pid(&self.leader().await?.0)?, "Rss")?;
         self.push(row("memory of the next leader", Unit::MiB, memory).target(LEADER_MEMORY).diagnostic());
         self.rig.cluster.start(&leader).with_context(|| format!("start {leader}"))?;
