@@ -111,7 +111,7 @@ fn kernel(work: &Path) -> Result<Kernel> {
             Ok(format!("linux-image-{}", names.next().context("the kernel's package is not known here")?))
         };
         let name = package().or_else(|_| {
-            program::show(Command::new("apt-get").args(["update", "-qq"]))?;
+            package::apt::update()?;
             package()
         })?;
         println!("fetching {name}: a kernel with WireGuard, to be booted, not installed");

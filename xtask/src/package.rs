@@ -1,6 +1,6 @@
 //! Programs that builds and tests need, with the Debian package and the reason for each.
 
-mod apt;
+pub mod apt;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

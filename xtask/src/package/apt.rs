@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::program;
 
 const INSTALL: [&str; 2] = ["install", "--no-install-recommends"];
+/// Longest wait for another apt, such as the unattended upgrade of a server that has just booted.
+const LOCK_PATIENCE: Duration = Duration::from_secs(30 * 60);
+const LOCK_RETRY: Duration = Duration::from_secs(1);
 
 /// Installs packages. On a terminal, the user has to agree first.
 pub fn install(packages: &[&str]) -> Result<()> {
@@ -52,12 +56,48 @@ fn run_apt(packages: &[&str]) -> Result<()> {
         // left behind.
         command.envs([("SYSTEMD_OFFLINE", "1"), ("RUNLEVEL", "1"), ("NEEDRESTART_SUSPEND", "1")]);
         command.args(INSTALL).args(["-qq", "-y"]).args(packages);
-        program::show(&mut command)
+        run_unlocked(&mut command, print_wait)
     };
     install().or_else(|_| {
-        program::show(Command::new("apt-get").args(["update", "-qq"]))?;
+        update()?;
         install()
     })
+}
+
+/// Updates the lists of packages.
+pub fn update() -> Result<()> {
+    run_unlocked(Command::new("apt-get").args(["update", "-qq"]), print_wait)
+}
+
+fn print_wait(holder: &str) {
+    println!("waiting for another package manager: {holder}");
+}
+
+/// Repeats a command of apt while another one has a lock. Calls `on_wait` with apt's message before the first wait.
+///
+/// The option `DPkg::Lock::Timeout` covers neither the lock of the lists nor that of the downloads.
+fn run_unlocked(command: &mut Command, on_wait: impl FnOnce(&str)) -> Result<()> {
+    // apt reports a lock only in its message.
+    command.env("LC_ALL", "C").stdout(Stdio::inherit());
+    let line = program::line(command);
+    let deadline = Instant::now() + LOCK_PATIENCE;
+    let mut on_wait = Some(on_wait);
+    loop {
+        let output = command.output().with_context(|| format!("run `{line}`"))?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        if output.status.success() {
+            eprint!("{errors}");
+            return Ok(());
+        }
+        let lock = errors.lines().find(|error| error.starts_with("E: Could not get lock"));
+        let Some(lock) = lock.filter(|_| Instant::now() < deadline) else {
+            bail!("`{line}` failed: {}", errors.trim());
+        };
+        if let Some(on_wait) = on_wait.take() {
+            on_wait(lock.trim_start_matches("E: "));
+        }
+        std::thread::sleep(LOCK_RETRY);
+    }
 }
 
 /// Returns the names of systemd's unit files. Units are compared because their names differ from those of the packages,
@@ -76,7 +116,43 @@ fn unit_files(filter: &[&str]) -> Result<BTreeSet<String>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::io::{BufRead, BufReader};
+
     use super::*;
+
+    #[test]
+    #[ignore = "needs apt-get, python3"]
+    fn a_command_waits_for_the_lock_and_reports_other_errors() {
+        let root = std::env::temp_dir().join(format!("xtask-apt-{}", std::process::id()));
+        for folder in ["etc/apt/apt.conf.d", "etc/apt/sources.list.d", "var/lib/apt/lists", "var/cache/apt"] {
+            fs::create_dir_all(root.join(folder)).unwrap();
+        }
+        fs::write(root.join("apt.conf"), format!("Dir \"{}\";\n", root.display())).unwrap();
+        let apt = |word: &str| {
+            let mut command = Command::new("apt-get");
+            command.env("APT_CONFIG", root.join("apt.conf")).args([word, "-qq"]);
+            command
+        };
+        let hold = "import fcntl, sys; lock = open(sys.argv[1], 'w'); fcntl.lockf(lock, fcntl.LOCK_EX); \
+                    print(flush=True); sys.stdin.read()";
+        let mut holder = Command::new("python3");
+        holder.args(["-c", hold]).arg(root.join("var/lib/apt/lists/lock"));
+        let mut holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        BufReader::new(holder.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+
+        let mut message = String::new();
+        let updated = run_unlocked(&mut apt("update"), |text| {
+            text.clone_into(&mut message);
+            drop(holder.stdin.take());
+        });
+        let refused = run_unlocked(&mut apt("no-such-word"), |text| panic!("waited for {text}"));
+        holder.wait().unwrap();
+        fs::remove_dir_all(&root).unwrap();
+        updated.unwrap();
+        assert!(message.contains("var/lib/apt/lists/lock"), "{message}");
+        assert!(refused.unwrap_err().to_string().contains("Invalid operation"));
+    }
 
     #[test]
     fn only_a_yes_installs() {
