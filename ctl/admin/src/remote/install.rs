@@ -152,12 +152,12 @@ fn by_package(kind: Kind, path: &str, folder: &str) -> String {
     match kind {
         Kind::Deb => format!(
             // A package that is only unpacked has the new programs and the old daemon. Without the options, dpkg would wait for an
-            // answer about edited settings. apt adds what the new version depends on.
+            // answer about edited settings. apt adds what the new version depends on, and waits for the lock of another one.
             "if dpkg-query -W -f '${{Status}}' swarmd 2>/dev/null | grep -q ' installed' &&\n\
              dpkg-deb --fsys-tarfile {path} | tar -xO ./usr/bin/swarmd 2>/dev/null | cmp -s - /usr/bin/swarmd; then\n\
              echo same; exit 0; fi\nexport DEBIAN_FRONTEND=noninteractive\n\
              put() {{ dpkg --force-confdef --force-confold -i {path}; }}\n\
-             put || {{ apt-get install -y --fix-broken --no-remove; put; }}\n"
+             put || {{ apt-get -o DPkg::Lock::Timeout=300 install -y --fix-broken --no-remove; put; }}\n"
         ),
         // The package is not signed, which rpm rejects by default from Fedora 45 on. It has come from the user, over SSH.
         Kind::Rpm => format!("rpm -U --nosignature --oldpackage --replacepkgs {path}\n"),
