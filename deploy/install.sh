@@ -132,7 +132,7 @@ install_all() {
     if [ -d "$from/share" ]; then
         mkdir -p "$share"
         cp -R "$from/share/." "$share/"
-        say "installed manual pages and completion for bash, zsh and fish in $share"
+        say "installed manual pages, .proto files, and completion for bash, zsh and fish in $share"
     fi
     install -m 0644 "$unit_source" "$unit"
     say "installed $unit"
@@ -184,7 +184,8 @@ uninstall_all() {
     if [ "$(readlink "$bin/docker")" = swarmctl ]; then rm -f "$bin/docker"; fi
     rm -f "$share"/man/man1/swarmctl*.1.gz "$share/man/man8/swarmd.8.gz" "$share/man/man8/swarmd-shim.8.gz" \
         "$share/bash-completion/completions/swarmctl" "$share/zsh/site-functions/_swarmctl" \
-        "$share/fish/vendor_completions.d/swarmctl.fish"
+        "$share/fish/vendor_completions.d/swarmctl.fish" "$share"/swarmd/proto/*.proto
+    rmdir "$share/swarmd/proto" "$share/swarmd" 2>/dev/null || true
     if [ -z "$root" ] && has_systemd; then systemctl daemon-reload; fi
     [ -n "$root" ] || remove_cgroups
     say "removed $programs and the unit; kept: /var/lib/swarm (the state of this node), the group swarm"

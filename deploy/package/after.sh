@@ -15,7 +15,8 @@ take_over() {
     share=/usr/local/share
     rm -f $share/man/man1/swarmctl*.1.gz $share/man/man8/swarmd.8.gz $share/man/man8/swarmd-shim.8.gz \
         $share/bash-completion/completions/swarmctl $share/zsh/site-functions/_swarmctl \
-        $share/fish/vendor_completions.d/swarmctl.fish
+        $share/fish/vendor_completions.d/swarmctl.fish $share/swarmd/proto/*.proto
+    rmdir $share/swarmd/proto $share/swarmd 2>/dev/null || true
     for setting in "$unit".d/*.conf; do
         if [ -f "$setting" ] && grep -q /usr/local/bin/swarmd "$setting"; then
             sed -i 's#/usr/local/bin/swarmd#/usr/bin/swarmd#g' "$setting"

@@ -67,7 +67,7 @@ serve
 first=$(($(now) - started))
 echo "from apt install to the first answer: $first s"
 getent group swarm || fail "there is no group swarm"
-for file in bash-completion/completions/swarmctl man/man1/swarmctl.1.gz man/man8/swarmd.8.gz; do
+for file in bash-completion/completions/swarmctl man/man1/swarmctl.1.gz man/man8/swarmd.8.gz swarmd/proto/control.proto; do
     [ -s /usr/share/$file ] || fail "/usr/share/$file is missing"
 done
 systemctl is-enabled swarmd

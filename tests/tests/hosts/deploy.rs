@@ -173,9 +173,12 @@ fn packages_and_the_script_install_the_same() {
     install(&[], true);
     install(&[], true);
     let by_script = files(&root);
-    for file in
-        ["bin/swarmd", "share/man/man1/swarmctl-service-create.1.gz", "share/zsh/site-functions/_swarmctl"]
-    {
+    for file in [
+        "bin/swarmd",
+        "share/man/man1/swarmctl-service-create.1.gz",
+        "share/zsh/site-functions/_swarmctl",
+        "share/swarmd/proto/control.proto",
+    ] {
         assert!(by_script.contains(&format!("usr/local/{file}")), "{file}: {by_script:?}");
     }
     let link = std::fs::read_link(root.join("usr/local/bin/swarmctl")).unwrap();

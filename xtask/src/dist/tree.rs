@@ -1,5 +1,5 @@
-//! Folder that becomes the `.tar.xz`: programs, unit, install script, completions and manual pages. The other packages
-//! take their files from it.
+//! Folder that becomes the `.tar.xz`: programs, unit, install script, completions, manual pages and `.proto` files.
+//! The other packages take their files from it.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -54,6 +54,7 @@ impl Tree {
         tree.scripts(url)?;
         tree.completions(&swarmctl)?;
         tree.manual(programs)?;
+        tree.protos()?;
         Ok(tree)
     }
 
@@ -100,6 +101,15 @@ impl Tree {
             // Without the name and time of the file, so that the same page gives the same bytes.
             let mut gzip = Command::new("find");
             program::show(gzip.arg(folder).args(["-type", "f", "-exec", "gzip", "-9n", "{}", "+"]))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the files from which users generate clients of the gRPC API.
+    fn protos(&self) -> Result<()> {
+        for entry in fs::read_dir(repository().join("proto/proto")).context("list the .proto files")? {
+            let entry = entry.context("list the .proto files")?;
+            copy(&entry.path(), &self.folder.join("share/swarmd/proto").join(entry.file_name()), 0o644)?;
         }
         Ok(())
     }
