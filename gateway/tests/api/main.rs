@@ -268,7 +268,7 @@ async fn without_a_quorum_the_reason_is_told() {
 
 #[tokio::test]
 async fn without_a_leader_reads_are_answered_and_marked_stale() {
-    let lost = "the cluster has no leader: 1 of 3 managers reachable, 2 needed; `--stale` shows what this manager knows";
+    let lost = "the cluster has no leader: 1 of 3 managers reachable, 2 needed; `--stale` lets `node ls` show the last known state";
     let services = manager()
         .refuse("Control/ListNodes", Status::unavailable(lost))
         .refuse("Control/GetNode", Status::unavailable(lost))

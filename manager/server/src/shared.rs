@@ -203,7 +203,7 @@ impl Shared {
 
     /// Waits until the view contains everything that was committed before this call.
     pub(crate) async fn barrier(&self) -> Result<(), Status> {
-        self.raft.read_barrier().await.map(|_| ()).map_err(|e| Status::unavailable(e.to_string()))
+        self.raft.read_barrier().await.map(|_| ()).map_err(|e| status::read(&e))
     }
 
     /// Refuses a manager below the feature level of the cluster. `reported` is the level in its request.

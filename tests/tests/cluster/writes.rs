@@ -226,7 +226,9 @@ async fn without_a_quorum_the_answer_says_how_many_are_missing() {
     .await;
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.message().contains("of 3 managers reachable, 2 needed"), "{refused:?}");
+    assert!(refused.message().contains("`--stale`"), "{refused:?}");
     let read = host.control().list_nodes(v1::ListNodesRequest {}).await.unwrap_err();
+    assert!(read.message().contains("`--stale`"), "{read:?}");
     assert_eq!(read.code(), Code::Unavailable, "no stale reads: {read:?}");
     let info = host.info().await;
     assert!(info.warnings.iter().any(|w| w.contains("no leader")), "{:?}", info.warnings);

@@ -142,7 +142,9 @@ fn lost_quorum_stops_writes(h: &Hosts) {
     }
     until("the quorum is missed", || {
         let said = h.ctl("m1", "service scale -d a23=5");
-        said.code == 1 && said.err.contains("1 of 3 managers reachable, 2 needed")
+        let is_missed = said.code == 1 && said.err.contains("1 of 3 managers reachable, 2 needed");
+        assert!(!is_missed || said.err.contains("`--stale`"), "also in the first error: {}", said.err);
+        is_missed
     });
     assert!(h.ok("m1", "info").contains("Is Manager: true"), "info works without a quorum");
     h.refused("m1", "node ls", "--stale");

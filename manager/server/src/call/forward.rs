@@ -16,7 +16,7 @@ use tower::{Service, ServiceExt};
 
 use crate::call::gate::{Keeper, Request, Response};
 use crate::call::leadership::{Leadership, Target, not_leader};
-use crate::call::{admin_certificate, streamed};
+use crate::call::{admin_certificate, status, streamed};
 use crate::monitoring::task_access;
 
 /// Header of a forwarded call: it is not forwarded again.
@@ -95,8 +95,6 @@ where
     S: Service<Request, Response = Response>,
 {
     let forwarded = request.headers().contains_key(FORWARDED);
-    let hint =
-        if may_be_stale(request.uri().path()) { "; `--stale` shows what this manager knows" } else { "" };
     let mut request = match Attempts::of(request).await {
         Ok(attempts) => attempts,
         Err(refusal) => return Ok(refusal.into_http()),
@@ -122,10 +120,7 @@ where
                 };
                 (addr, response)
             }
-            Target::Nowhere(why) => {
-                let status = Status::unavailable(format!("{why}{hint}"));
-                return Ok(Refusal::NoLeader.mark(status).into_http());
-            }
+            Target::Nowhere(why) => return Ok(Refusal::NoLeader.mark(status::without_quorum(why)).into_http()),
         };
         match response {
             // The caller may read a long stream: the end of the leader is detected here first.

@@ -1,7 +1,7 @@
 //! Conversion of errors into gRPC statuses.
 
 use swarm_manager_core::control::{Denied, DeniedKind};
-use swarm_manager_raft::node::ProposeError;
+use swarm_manager_raft::node::{ProposeError, ReadError};
 use swarm_proto::convert::Malformed;
 use swarm_proto::refusal::Refusal;
 use tonic::Status;
@@ -28,6 +28,24 @@ pub(crate) fn malformed(malformed: Malformed) -> Status {
 pub(crate) fn propose(error: &ProposeError) -> Status {
     match error {
         ProposeError::Unknown { .. } => Status::deadline_exceeded(error.to_string()),
+        ProposeError::QuorumLost(_) => without_quorum(error),
         _ => Status::unavailable(error.to_string()),
     }
+}
+
+/// Converts the error of a read that no leader has confirmed.
+pub(crate) fn read(error: &ReadError) -> Status {
+    match error {
+        ReadError::NoLeader(_) => without_quorum(error),
+        ReadError::Stopped => Status::unavailable(error.to_string()),
+    }
+}
+
+/// Returns the status of a call that fails for lack of a quorum. The gateway removes the advice, which is for `swarmctl`.
+///
+/// The advice names commands, because one call cannot show whether the others of its command accept `--stale`.
+pub(crate) fn without_quorum(cause: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!(
+        "{cause}; `--stale` lets `node ls`, `service ls`, `ps` and `why` show the last known state"
+    ))
 }
