@@ -1,4 +1,4 @@
-//! Help of `swarmctl` itself: the first commands on one screen, all others by topic.
+//! Help of `swarmctl` itself: the first commands on one screen, all others by topic. Also the short help of commands with many flags.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -10,7 +10,7 @@ const FIRST: &[&str] =
     &["init", "join-token", "service", "stack", "domain", "ps", "logs", "exec", "check", "ui"];
 
 /// All commands by topic. No topic has the name of a command, because `swarmctl help NAME` takes both.
-const TOPICS: &[(&str, &[&str])] = &[
+pub(crate) const TOPICS: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
@@ -82,15 +82,40 @@ const TOPICS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// Command with so many flags that `-h` shows only the common ones.
+struct Brief {
+    path: &'static str,
+    flags: &'static str,
+    example: &'static str,
+}
+
+const BRIEF: [Brief; 2] = [
+    Brief {
+        path: "service create",
+        flags: "name replicas mode publish domain network env env-file secret config mount constraint \
+                limit-memory health-cmd update-order with-registry-auth detach dry-run",
+        example: "--name web --replicas 3 -p 8080:80 -e MODE=prod nginx:1",
+    },
+    Brief {
+        path: "service update",
+        flags: "image replicas publish-add publish-rm domain-add domain-rm env-add env-rm secret-add secret-rm \
+                mount-add constraint-add limit-memory update-order with-registry-auth detach dry-run",
+        example: "--image nginx:2 --env-add MODE=prod web",
+    },
+];
+
 /// Name after `help` for one list of all commands.
 const ALL: &str = "all";
 const WIDTH: usize = 80;
 
-/// Returns the page for `swarmctl --help`, `swarmctl help` and `swarmctl help TOPIC`; `None` for the help of a command, and
-/// for messages that are no help.
+/// Returns the page for `swarmctl --help`, `swarmctl help`, `swarmctl help TOPIC` and the `-h` of a [`Brief`]; `None` for any
+/// other help of a command, and for messages that are no help.
 pub(crate) fn page(message: &clap::Error, words: &[std::ffi::OsString]) -> Option<String> {
     let path = parse::path(words);
+    let is_short = words.iter().find(|word| *word == "-h" || *word == "--help").is_some_and(|word| word == "-h");
+    let brief = BRIEF.iter().find(|brief| is_short && brief.path == path);
     match message.kind() {
+        ErrorKind::DisplayHelp if brief.is_some() => brief?.render(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let is_own = path.is_empty() || path == "help";
             is_own.then(|| short(&message.render().to_string(), &parse::command()))
@@ -102,6 +127,24 @@ pub(crate) fn page(message: &clap::Error, words: &[std::ffi::OsString]) -> Optio
             topic(name, &mut parse::command())
         }
         _ => None,
+    }
+}
+
+impl Brief {
+    fn render(&self) -> Option<String> {
+        let mut root = parse::command();
+        root.build();
+        let command = self.path.split(' ').try_fold(&root, |command, word| command.find_subcommand(word))?;
+        let is_common = |long: &str| self.flags.split(' ').any(|flag| flag == long);
+        let mut command = command.clone().mut_args(|arg| {
+            let is_shown = arg.is_positional() || arg.get_long().is_some_and(is_common);
+            arg.hide(!is_shown)
+        });
+        let Brief { path, example, .. } = self;
+        command = command.after_help(format!(
+            "Example:\n  swarmctl {path} {example}\n\nThese are the common flags. `swarmctl {path} --help` shows all."
+        ));
+        Some(command.render_help().to_string())
     }
 }
 
@@ -180,6 +223,21 @@ mod tests {
             let text = help(line);
             assert!(text.contains("First steps:\n  init") && text.contains("--context"), "{line}: {text}");
             assert!(text.lines().count() <= 50, "{line}: {text}");
+        }
+    }
+
+    #[test]
+    fn the_short_help_has_the_common_flags_on_two_screens() {
+        for Brief { path, flags, example } in BRIEF {
+            let text = help(&format!("swarmctl {path} -h"));
+            assert!(text.lines().count() <= 100 && text.contains(example), "{text}");
+            for flag in flags.split(' ') {
+                assert!(text.contains(&format!("  --{flag}")) || text.contains(&format!(", --{flag}")), "{flag}: {text}");
+            }
+            assert!(!text.contains("--ulimit"), "{text}");
+            assert_eq!(help(&format!("swarmctl {path} --help")), "", "clap prints all flags");
+            let words: Vec<OsString> = format!("swarmctl {path} {example}").split(' ').map(Into::into).collect();
+            parse::parse(&words).unwrap();
         }
     }
 
