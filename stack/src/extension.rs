@@ -131,7 +131,7 @@ impl Extension {
         }
     }
 
-    /// Returns the effect, for the table in `docs/stack-files.md`.
+    /// Returns the effect, for the table in `docs/stack-file-keys.md`.
     pub(crate) const fn effect(self) -> &'static str {
         match self {
             Extension::Domains => "its [domains](domains.md)",
@@ -140,14 +140,14 @@ impl Extension {
             }
             Extension::Schedule => "makes it a [scheduled job](jobs.md#schedules)",
             Extension::PreDeploy => "a [pre-deploy step](pre-deploy.md)",
-            Extension::Backup => "[saves it](#backups-of-volumes)",
+            Extension::Backup => "[saves it](stack-files.md#backups-of-volumes)",
             Extension::Snapshots => "enables [snapshots](snapshots.md)",
             Extension::Standby => "gives it a [standby copy](standby.md)",
             Extension::Follow => "whether a task [waits for the newest copy](volumes.md#caches)",
             Extension::From => "the [allowed clients](networks.md#sources-of-a-port)",
             Extension::MaxDelay => "the limit of a [growing restart delay](services.md#restart-policy)",
-            Extension::Scaled => "`replicas` counts as a [manual scale](#export)",
-            Extension::KeepVersion => "this deploy [keeps the service's version](#export) of it",
+            Extension::Scaled => "`replicas` counts as a [manual scale](stack-files.md#export)",
+            Extension::KeepVersion => "this deploy [keeps the service's version](stack-files.md#export) of it",
         }
     }
 

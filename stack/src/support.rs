@@ -1,4 +1,4 @@
-//! Generates the table of keys in `docs/stack-files.md` from the declarations that the parser uses.
+//! Generates the table of keys in `docs/stack-file-keys.md` from the declarations that the parser uses.
 
 use crate::extension::Extension;
 use crate::model::Project;
@@ -6,16 +6,16 @@ use crate::value::{Key, Support, Value};
 
 /// Returns the support of each key in a cluster, as Markdown tables.
 pub fn support_table() -> String {
-    let mut out = String::from("### Top level\n\n| Key | In a cluster |\n|---|---|\n");
+    let mut out = String::from("## Top level\n\n| Key | In a cluster |\n|---|---|\n");
     let has_table = |key: &&Key| !key.keys.is_empty() && matches!(key.support, Support::Used(_));
     for key in Project::KEYS {
         row(&mut out, "", key);
     }
     for section in Project::KEYS.iter().filter(has_table) {
-        out += &format!("\n### `{}`\n\n| Key | In a cluster |\n|---|---|\n", section.name);
+        out += &format!("\n## `{}`\n\n| Key | In a cluster |\n|---|---|\n", section.name);
         rows(&mut out, "", section.keys);
     }
-    out += "\n### `x-…`\n\n| Key | Of | Effect |\n|---|---|---|\n";
+    out += "\n## `x-…`\n\n| Key | Of | Effect |\n|---|---|---|\n";
     for key in Extension::ALL {
         out += &format!("| `{}` | {} | {} |\n", key.name(), key.place(), key.effect());
     }

@@ -1,7 +1,7 @@
 //! Values of a Compose file: expansion of short forms, merging of files and type checks.
 //!
 //! Each type of the [model](crate::model) implements `Value`. A mapping with known keys is declared by `object!`, one
-//! line for each key, from which its error messages, its merging and the table in `docs/stack-files.md` are derived.
+//! line for each key, from which its error messages, its merging and the table in `docs/stack-file-keys.md` are derived.
 
 pub(crate) mod collection;
 pub(crate) mod command;

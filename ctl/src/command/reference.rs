@@ -1,4 +1,4 @@
-//! Writes `docs/commands.md` from the commands, and compares them with those of Docker 29.5 and Compose 5.5.
+//! Writes `docs/commands.md` and `docs/commands/` from the commands, and compares them with those of Docker 29.5 and Compose 5.5.
 
 use std::fmt::Write;
 
@@ -6,6 +6,7 @@ use clap::{Arg, Command, CommandFactory};
 use expect_test::{expect, expect_file};
 
 use super::Cli;
+use crate::help::TOPICS;
 
 /// Commands of Docker 29.5 with their flags, as `docker COMMAND --help` prints them. In its client, `build` has more
 /// flags if the plugin buildx is there.
@@ -53,38 +54,54 @@ fn cell(help: Option<&clap::builder::StyledStr>) -> String {
     text.replace('\n', " ").replace('|', "\\|").replace('<', "\\<")
 }
 
-fn page() -> String {
-    let mut cli = Cli::command().term_width(0);
-    cli.build();
-    let mut text = "# Commands\n\nEvery command of `swarmctl` with its flags, written by `cargo xtask gen`. `swarmctl COMMAND --help` \
-                    shows examples too.\n\nCommands below `swarmctl docker` have Docker's meaning also where `swarmctl` has \
-                    another command of that name, for example `swarmctl docker ps`.\n\n| Flag of all commands | |\n|---|---|\n"
+/// Returns the page with the flags of all commands, and a link for each topic.
+fn index(cli: &Command) -> String {
+    let mut text = "# Commands\n\nThese pages list every command of `swarmctl` with its flags, and are written by `cargo xtask gen`. \
+                    `swarmctl COMMAND --help` shows examples too.\n\n| Topic | Commands |\n|---|---|\n"
         .to_owned();
+    for (topic, names) in TOPICS {
+        writeln!(text, "| [{topic}](commands/{topic}.md) | `{}` |", names.join("`, `")).unwrap();
+    }
+    text += "\nCommands below `swarmctl docker` have Docker's meaning also where `swarmctl` has another command of that name, \
+             for example `swarmctl docker ps`.\n\n| Flag of all commands | Effect |\n|---|---|\n";
     for arg in cli.get_arguments().filter(|arg| arg.is_global_set()) {
         writeln!(text, "| {} | {} |", shown(arg), cell(arg.get_help())).unwrap();
     }
-    let mut all = Vec::new();
-    commands(&cli, "", &mut all);
-    all.sort_by(|(a, _), (b, _)| a.cmp(b));
-    for (words, command) in &mut all {
-        let usage = command.render_usage().to_string();
-        let usage = usage.lines().map(str::trim).find(|line| line.contains("swarmctl")).unwrap_or_default();
-        let usage = usage.trim_start_matches("Usage: ");
-        write!(text, "\n## {words}\n\n{}: `{usage}`\n", cell(command.get_about())).unwrap();
-        let flags: Vec<&Arg> = flags(command).collect();
-        if !flags.is_empty() {
-            text.push_str("\n| | |\n|---|---|\n");
-        }
-        for arg in flags {
-            writeln!(text, "| {} | {} |", shown(arg), cell(arg.get_help())).unwrap();
-        }
+    text
+}
+
+fn section(words: &str, command: &mut Command) -> String {
+    let usage = command.render_usage().to_string();
+    let usage = usage.lines().map(str::trim).find(|line| line.contains("swarmctl")).unwrap_or_default();
+    let usage = usage.trim_start_matches("Usage: ");
+    let mut text = format!("\n## {words}\n\n{}: `{usage}`\n", cell(command.get_about()));
+    let flags: Vec<&Arg> = flags(command).collect();
+    if !flags.is_empty() {
+        text.push_str("\n| Flag | Effect |\n|---|---|\n");
+    }
+    for arg in flags {
+        writeln!(text, "| {} | {} |", shown(arg), cell(arg.get_help())).unwrap();
     }
     text
 }
 
 #[test]
 fn all_commands_are_documented() {
-    expect_file!["../../../docs/commands.md"].assert_eq(&page());
+    let mut cli = Cli::command().term_width(0);
+    cli.build();
+    expect_file!["../../../docs/commands.md"].assert_eq(&index(&cli));
+    let mut all = Vec::new();
+    commands(&cli, "", &mut all);
+    all.sort_by(|(a, _), (b, _)| a.cmp(b));
+    for (topic, names) in TOPICS {
+        let mut text = format!("# Commands: {topic}\n\nWritten by `cargo xtask gen`. See also the [other commands](../commands.md).\n");
+        for (words, command) in &mut all {
+            if words.split(' ').next().is_some_and(|first| names.contains(&first)) {
+                text += &section(words, command);
+            }
+        }
+        expect_file![format!("../../../docs/commands/{topic}.md")].assert_eq(&text);
+    }
 }
 
 /// Returns the command with these words below `command`.

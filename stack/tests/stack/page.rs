@@ -1,15 +1,10 @@
-//! Checks that the table of keys in `docs/stack-files.md` matches the parser.
+//! Checks that `docs/stack-file-keys.md` matches the parser.
 
 use expect_test::expect_file;
 
-/// Line before the generated part of the page.
-const MARK: &str =
-    "<!-- The rest is written by the tests of `stack`: `UPDATE_EXPECT=1 cargo test -p swarm-stack`. -->\n";
+const HEAD: &str = "# Stack file keys\n\nThe effect of each key of a [stack file](stack-files.md), written by `cargo xtask gen`.\n";
 
 #[test]
 fn the_page_has_the_table() {
-    let page = std::fs::read_to_string("../docs/stack-files.md").expect("docs/stack-files.md");
-    let (text, _) = page.split_once(MARK).expect("the mark before the table");
-    expect_file!["../../../docs/stack-files.md"]
-        .assert_eq(&format!("{text}{MARK}\n{}", swarm_stack::support_table()));
+    expect_file!["../../../docs/stack-file-keys.md"].assert_eq(&format!("{HEAD}\n{}", swarm_stack::support_table()));
 }
