@@ -187,7 +187,7 @@ fn a_stack_with_an_allow_list_and_a_login_service_runs_without_traefik() {
 
 const NODES: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 
-/// Returns the number of requests; 0 unless `SWARM_TEST_HTTPS` is set (docs/contributing/testing.md).
+/// Returns the number of requests; 0 unless `SWARM_TEST_HTTPS` is set.
 fn wanted_requests() -> u64 {
     std::env::var("SWARM_TEST_HTTPS").ok().and_then(|n| n.parse().ok()).unwrap_or(0)
 }

@@ -8,7 +8,7 @@ use swarm_tests::hosts::{Hosts, Load, Report, TaskRow, Traffic, until, until_in}
 
 pub(crate) const SERVER: &str = env!("CARGO_BIN_EXE_server");
 
-/// Returns the number of requests, 5000 unless `SWARM_TEST_REQUESTS` is set (docs/contributing/testing.md).
+/// Returns the number of requests, 5000 unless `SWARM_TEST_REQUESTS` is set.
 fn wanted_requests() -> u64 {
     std::env::var("SWARM_TEST_REQUESTS").ok().and_then(|n| n.parse().ok()).unwrap_or(5000)
 }
