@@ -112,7 +112,8 @@ const WIDTH: usize = 80;
 /// other help of a command, and for messages that are no help.
 pub(crate) fn page(message: &clap::Error, words: &[std::ffi::OsString]) -> Option<String> {
     let path = parse::path(words);
-    let is_short = words.iter().find(|word| *word == "-h" || *word == "--help").is_some_and(|word| word == "-h");
+    let is_short =
+        words.iter().find(|word| *word == "-h" || *word == "--help").is_some_and(|word| word == "-h");
     let brief = BRIEF.iter().find(|brief| is_short && brief.path == path);
     match message.kind() {
         ErrorKind::DisplayHelp if brief.is_some() => brief?.render(),
@@ -232,11 +233,15 @@ mod tests {
             let text = help(&format!("swarmctl {path} -h"));
             assert!(text.lines().count() <= 100 && text.contains(example), "{text}");
             for flag in flags.split(' ') {
-                assert!(text.contains(&format!("  --{flag}")) || text.contains(&format!(", --{flag}")), "{flag}: {text}");
+                assert!(
+                    text.contains(&format!("  --{flag}")) || text.contains(&format!(", --{flag}")),
+                    "{flag}: {text}"
+                );
             }
             assert!(!text.contains("--ulimit"), "{text}");
             assert_eq!(help(&format!("swarmctl {path} --help")), "", "clap prints all flags");
-            let words: Vec<OsString> = format!("swarmctl {path} {example}").split(' ').map(Into::into).collect();
+            let words: Vec<OsString> =
+                format!("swarmctl {path} {example}").split(' ').map(Into::into).collect();
             parse::parse(&words).unwrap();
         }
     }

@@ -147,7 +147,9 @@ impl Extension {
             Extension::From => "the [allowed clients](networks.md#sources-of-a-port)",
             Extension::MaxDelay => "the limit of a [growing restart delay](services.md#restart-policy)",
             Extension::Scaled => "`replicas` counts as a [manual scale](stack-files-reference.md#export)",
-            Extension::KeepVersion => "this deploy [keeps the service's version](stack-files-reference.md#export) of it",
+            Extension::KeepVersion => {
+                "this deploy [keeps the service's version](stack-files-reference.md#export) of it"
+            }
         }
     }
 

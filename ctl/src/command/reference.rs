@@ -94,7 +94,9 @@ fn all_commands_are_documented() {
     commands(&cli, "", &mut all);
     all.sort_by(|(a, _), (b, _)| a.cmp(b));
     for (topic, names) in TOPICS {
-        let mut text = format!("# Commands: {topic}\n\nWritten by `cargo xtask gen`. See also the [other commands](../commands.md).\n");
+        let mut text = format!(
+            "# Commands: {topic}\n\nWritten by `cargo xtask gen`. See also the [other commands](../commands.md).\n"
+        );
         for (words, command) in &mut all {
             if words.split(' ').next().is_some_and(|first| names.contains(&first)) {
                 text += &section(words, command);

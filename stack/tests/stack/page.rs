@@ -6,5 +6,6 @@ const HEAD: &str = "# Stack file keys\n\nThe effect of each key of a [stack file
 
 #[test]
 fn the_page_has_the_table() {
-    expect_file!["../../../docs/stack-file-keys.md"].assert_eq(&format!("{HEAD}\n{}", swarm_stack::support_table()));
+    expect_file!["../../../docs/stack-file-keys.md"]
+        .assert_eq(&format!("{HEAD}\n{}", swarm_stack::support_table()));
 }

@@ -120,7 +120,9 @@ where
                 };
                 (addr, response)
             }
-            Target::Nowhere(why) => return Ok(Refusal::NoLeader.mark(status::without_quorum(why)).into_http()),
+            Target::Nowhere(why) => {
+                return Ok(Refusal::NoLeader.mark(status::without_quorum(why)).into_http());
+            }
         };
         match response {
             // The caller may read a long stream: the end of the leader is detected here first.

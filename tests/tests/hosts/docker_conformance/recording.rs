@@ -14,7 +14,11 @@ pub(super) struct Recording(pub(super) Vec<(String, Responses)>);
 impl Recording {
     pub(super) fn step(&self, name: &str) -> &Responses {
         let found = self.0.iter().find(|(step, _)| step == name);
-        &found.unwrap_or_else(|| panic!("step `{name}` is not recorded: see docs/contributing/testing-reference.md")).1
+        &found
+            .unwrap_or_else(|| {
+                panic!("step `{name}` is not recorded: see docs/contributing/testing-reference.md")
+            })
+            .1
     }
 
     /// Returns a line with the name of each step, followed by a line for each response that differs from the step before.
