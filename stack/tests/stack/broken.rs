@@ -163,7 +163,7 @@ fn large_files_end_soon() {
 #[test]
 fn no_key_panics() {
     let table = swarm_stack::support_table();
-    let services = table.split("### `services`").nth(1).and_then(|rest| rest.split("###").next()).unwrap();
+    let services = table.split("## `services`").nth(1).and_then(|rest| rest.split("##").next()).unwrap();
     let keys: Vec<&str> =
         services.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(keys.len() > 100, "{keys:?}");
