@@ -172,6 +172,16 @@ fn a_stop_is_sent_at_once_but_only_to_the_nodes_that_have_the_task() {
 }
 
 #[test]
+fn a_new_peer_waits_for_the_next_batch() {
+    let mut world = published(LARGE, Balance::Random);
+    let messages = world.commit_while_busy(|plan| put_node(plan, "new", LARGE + 1, "key"));
+    assert_eq!(messages, 0);
+    let deliveries = world.networks.take_due(world.now.plus(Duration::from_secs(2)));
+    world.receive(deliveries);
+    assert!(world.sets.values().all(|set| set.peers.contains_key(&NodeId::new("new"))));
+}
+
+#[test]
 fn a_lost_node_and_a_new_service_wait_for_the_next_batch() {
     let mut world = published(LARGE, Balance::Random);
     world.start(1..=6);
