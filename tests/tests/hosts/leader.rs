@@ -141,9 +141,9 @@ fn lost_quorum_stops_writes(h: &Hosts) {
         h.cluster.kill_daemon(host).unwrap();
     }
     until("the quorum is missed", || {
-        let said = h.ctl("m1", "service scale -d a23=5");
-        let is_missed = said.code == 1 && said.err.contains("1 of 3 managers reachable, 2 needed");
-        assert!(!is_missed || said.err.contains("`--stale`"), "also in the first error: {}", said.err);
+        let scale = h.ctl("m1", "service scale -d a23=5");
+        let is_missed = scale.code == 1 && scale.err.contains("1 of 3 managers reachable, 2 needed");
+        assert!(!is_missed || scale.err.contains("`--stale`"), "also in the first error: {}", scale.err);
         is_missed
     });
     assert!(h.ok("m1", "info").contains("Is Manager: true"), "info works without a quorum");

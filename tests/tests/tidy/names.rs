@@ -34,7 +34,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("proto", 24),
     ("stack", 8),
     ("sys", 20),
-    ("tests", 527),
+    ("tests", 524),
     ("tests/bench", 48),
     ("tests/sim", 189),
     ("types", 14),
