@@ -222,9 +222,14 @@ async fn keep(source: Arc<Source>) {
                 continue;
             }
         };
+        let mut answered_at = Instant::now();
         loop {
             let last = !source.goes_on();
             let answer = ask(&mut stream, "/", last).await;
+            // The time distinguishes a connection that was cut from one that was too slow for its server.
+            let answer =
+                answer.map_err(|why| format!("{why}, {:?} after its last use", answered_at.elapsed()));
+            answered_at = Instant::now();
             let ends = last || !answer.as_ref().is_ok_and(|(_, kept)| *kept);
             source.tell("kept connection", target, answer.map(|(server, _)| server));
             if ends {

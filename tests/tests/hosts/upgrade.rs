@@ -39,26 +39,47 @@ const OWN_DAEMON: &str = "#!/bin/sh\nexec \"${0%/*}/$(cat /proc/sys/kernel/hostn
 
 #[test]
 fn a_release_is_upgraded_node_by_node() {
-    with_each_release(upgrade_from);
+    // The requests of one cluster keep a core busy. With more clusters, a request waits for longer than a stopping
+    // server waits for it, and counts as lost.
+    let cores = std::thread::available_parallelism().unwrap().get();
+    let mut waiting = releases("release", |_| true);
+    while !waiting.is_empty() {
+        let later = waiting.split_off(cores.min(waiting.len()));
+        run_together(waiting, upgrade_from);
+        waiting = later;
+    }
 }
 
 fn with_each_release(test: fn(Programs)) {
     with_releases("release", |_| true, test);
 }
 
-/// Runs a test with each release of the kind that it is about.
+/// Runs a test with each release of the kind that it is about, at the same time: the clusters mostly wait.
 fn with_releases(kind: &str, is_of_kind: fn(&Programs) -> bool, test: fn(Programs)) {
+    run_together(releases(kind, is_of_kind), test);
+}
+
+struct Release {
+    directory: String,
+    programs: Programs,
+}
+
+fn releases(kind: &str, is_of_kind: fn(&Programs) -> bool) -> Vec<Release> {
     let variable = std::env::var_os(RELEASES).unwrap_or_default();
     let dirs = std::env::split_paths(&variable).filter(|dir| !dir.as_os_str().is_empty());
-    let releases = dirs.map(|dir| (dir.display().to_string(), Programs::unpack(&dir)));
-    let releases: Vec<_> = releases.filter(|(_, programs)| is_of_kind(programs)).collect();
+    let all =
+        dirs.map(|dir| Release { directory: dir.display().to_string(), programs: Programs::unpack(&dir) });
+    let releases: Vec<_> = all.filter(|release| is_of_kind(&release.programs)).collect();
     if releases.is_empty() {
         swarm_sys::testing::skip_missing(&format!("{RELEASES} names no directory with a {kind}"));
     }
-    // At the same time: the clusters mostly wait.
+    releases
+}
+
+fn run_together(releases: Vec<Release>, test: fn(Programs)) {
     std::thread::scope(|all| {
-        for (name, programs) in releases {
-            std::thread::Builder::new().name(name).spawn_scoped(all, move || test(programs)).unwrap();
+        for Release { directory, programs } in releases {
+            std::thread::Builder::new().name(directory).spawn_scoped(all, move || test(programs)).unwrap();
         }
     });
 }
