@@ -297,7 +297,9 @@ fn advance(
             // Checked once a step, because all slots have the same template.
             let closed = gate.get_or_insert_with(|| no_room_for(plan, service));
             if let Some(why) = closed.clone() {
-                return fail(plan, service, progress, started, &why);
+                // Idle slots may have got successors in this step, which must be withdrawn too.
+                let progress = Progress::read(plan, service, started, ctx.now);
+                return fail(plan, service, &progress, started, &why);
             }
         }
         let before = plan.fresh().len();

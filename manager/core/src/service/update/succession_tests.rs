@@ -314,3 +314,60 @@ fn an_update_takes_over_the_replacement_of_a_task_whose_node_has_returned() {
     assert!(world.update_of(&id).starts_with("paused: update paused due to no suitable node"));
     assert_eq!(running(&world, &id), before);
 }
+
+/// Returns a service with a task on each of two nodes, whose update has found the first down and the second paused.
+fn paused_while_a_node_is_down() -> (Testbed, ServiceId) {
+    let spec = |image| web(image).replicas(2).with(|spec, _| spec.update.parallelism = 0).build();
+    let mut world = Testbed::new(&["w1", "w2"]);
+    let id = world.service(spec("a"));
+    world.settle(MINUTE);
+    world.edit_node("w2", |node| node.spec.availability = Availability::Pause);
+    world.set_state("w1", NodeState::Down);
+    world.settle(MINUTE);
+    world.service(spec("b"));
+    world.settle(MINUTE);
+    assert!(world.update_of(&id).starts_with("paused: update paused due to no suitable node"));
+    (world, id)
+}
+
+#[test]
+fn a_pause_withdraws_a_successor_that_the_same_step_has_created() {
+    let (mut world, id) = paused_while_a_node_is_down();
+    world.set_state("w1", NodeState::Ready);
+    world.settle(MINUTE);
+    let wanted = world.view().tasks_of_service(&id).filter(|task| task.is_wanted()).count();
+    assert_eq!((wanted, world.running(&id, "a")), (2, 2), "{}", world.tasks(&id));
+}
+
+#[test]
+fn a_lost_task_is_replaced_after_a_pause_has_withdrawn_its_successor() {
+    let (mut world, id) = paused_while_a_node_is_down();
+    world.edit_node("w2", |node| node.spec.availability = Availability::Active);
+    world.settle(MINUTE);
+    let view = world.view();
+    let on_w2 = view.tasks_on_node(&"w2".into()).filter(|task| crate::testbed::runs(task));
+    let images: Vec<_> = on_w2.map(|task| task.spec.container.image.as_str()).collect();
+    assert_eq!(images, ["a", "a"], "{}", world.tasks(&id));
+}
+
+#[test]
+fn a_global_successor_waits_for_its_paused_node() {
+    let mut world = Testbed::new(&["w1", "w2"]);
+    let agent = |image| web(image).global().with(|spec, _| spec.update.parallelism = 0).build();
+    let id = world.service(agent("a"));
+    world.settle(MINUTE);
+    // With small plans, the node is paused before the scheduler has seen the successor.
+    world.room = 1;
+    world.service(agent("b"));
+    while world.view().tasks_on_node(&"w1".into()).count() == 1 {
+        assert!(world.pass(), "{}", world.tasks(&id));
+    }
+    world.edit_node("w1", |node| node.spec.availability = Availability::Pause);
+    world.settle(MINUTE);
+    assert_eq!(world.update_of(&id), "updating: update in progress", "{}", world.tasks(&id));
+    assert_eq!((world.running(&id, "a"), world.running(&id, "b")), (1, 1));
+    world.edit_node("w1", |node| node.spec.availability = Availability::Active);
+    world.settle(MINUTE);
+    assert_eq!(world.update_of(&id), "completed: update completed", "{}", world.tasks(&id));
+    assert_eq!(world.running(&id, "b"), 2);
+}
