@@ -46,7 +46,7 @@ use newest_leader_obeyed::NewestLeaderObeyed;
 use no_container_twice::NoContainerTwice;
 use one_leader_per_term::OneLeaderPerTerm;
 use same_log_same_store::SameLogSameStore;
-use swarm_types::id::TaskId;
+use swarm_types::id::{ServiceId, TaskId};
 use swarm_types::time::Timestamp;
 
 /// Invariants that keep a state.
@@ -63,6 +63,8 @@ pub struct Invariants {
     /// Also counts the failures during trials.
     pub trials: trial_comes_first::TrialComesFirst,
     acknowledged: BTreeSet<u64>,
+    /// Version of the store that removed each service.
+    removals: BTreeMap<ServiceId, u64>,
     /// Plans by term and index.
     plans: BTreeMap<(u64, u64), Planned>,
 }

@@ -6,6 +6,7 @@
 //! - Services whose tasks always end by themselves ([`restless`]) never come to rest. They must not disturb
 //!   other services.
 //! - An update that is paused, or waits for resources, may have an old and a new task in one slot.
+//! - The successor of a global task waits while its node is paused.
 //! - A release stays held while a dependency is not ready.
 //! - Tasks that can run nowhere else stay on a node that is down: those of global services, and those that run
 //!   once.
@@ -21,7 +22,8 @@ use swarm_manager_core::service::dependency;
 use swarm_manager_core::store::{SlotKey, View};
 use swarm_manager_raft::MemberRole;
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::node::{NodeState, Role};
+use swarm_types::node::{Availability, NodeState, Role};
+use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::Task;
@@ -53,6 +55,10 @@ pub fn check(sim: &Sim) -> Result<(), String> {
     let view = sim.view();
     if view.cluster().is_some_and(|cluster| cluster.rebalancing.is_requested) {
         return Err("rebalancing has not ended".into());
+    }
+    let has_owner = |task: &Task| view.service(&task.service).is_some() || Step::of(&task.service).is_some();
+    if let Some(task) = view.tasks().find(|task| task.is_wanted() && !has_owner(task)) {
+        return Err(format!("{} is wanted, and its service is removed", task.name()));
     }
     let restless = restless(view);
     for task in view.tasks().filter(|t| t.is_live() && !restless.contains(&t.service)) {
@@ -101,8 +107,9 @@ fn service(view: &View, service: &Service) -> Result<(), String> {
     }
     // With the failure action `continue`, or if the old task is lost, a successor waits for a node as long as it takes.
     let lacks_node = |t: &Task| {
-        let may_wait =
-            |old: &Task| service.spec.update.failure_action == FailureAction::Continue || is_lost(old);
+        let is_paused = view.node(&t.node).is_some_and(|node| node.spec.availability == Availability::Pause);
+        let continues = service.spec.update.failure_action == FailureAction::Continue;
+        let may_wait = |old: &Task| continues || is_lost(old) || (t.slot == 0 && is_paused);
         t.status.state == TaskState::Pending
             && !t.status.err.is_empty()
             && tasks().any(|old| old.id == t.relieves && old.spec_version != t.spec_version && may_wait(old))

@@ -5,6 +5,8 @@
 //! - A plan made before the last change of the spec (`base` is older than the service) may fill slots that the
 //!   new spec lacks; the next plan removes them. If the store refused such plans, a user who changes one
 //!   service without pause would keep the leader from planning for all others.
+//! - The same applies to a plan made before the removal of the service. The store refuses it only if its tasks
+//!   have the service's current template. `settles` checks that the others are removed.
 //! - A task that is only prepared does not count, because it does not run.
 //! - A task whose node is down does not count: another task runs beside it until its state is known.
 //! - If the update order changed during an update, a slot may keep more wanted tasks than the new order allows
@@ -24,19 +26,28 @@ use swarm_types::task::state::TaskState;
 use crate::reach;
 
 /// Checks the slots of a service that just got a task. `before` is the store without the task, `base` the
-/// version of the store that the plan was made from.
+/// version of the store that the plan was made from, and `removal` the one that removed the service.
 ///
 /// # Errors
 /// Fails if the task added a slot that the spec lacks, or a slot has too many tasks.
-pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Result<(), String> {
+pub fn check(
+    before: &View,
+    view: &View,
+    made: &Task,
+    base: Option<u64>,
+    removal: Option<u64>,
+) -> Result<(), String> {
     // Steps fill no slot: `step_comes_first` checks them.
     if Step::of(&made.service).is_some() {
+        return Ok(());
+    }
+    let Some(base) = base else { return Err(format!("task {} is of no plan", made.id)) };
+    if removal.is_some_and(|removal| removal > base) {
         return Ok(());
     }
     let Some(service) = view.service(&made.service) else {
         return Err(format!("task {} was made for no service", made.id));
     };
-    let Some(base) = base else { return Err(format!("task {} is of no plan", made.id)) };
     // The plan itself may have changed the service: compare with the service before it.
     let overtaken = before.service(&made.service).is_some_and(|s| s.meta.version > base);
     let name = &service.spec.annotations.name;

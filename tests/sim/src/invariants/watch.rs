@@ -79,7 +79,8 @@ impl Sim {
         self.must("trial_comes_first", found);
         match event {
             Event::Created(Object::Task(task)) => {
-                let found = slots_within_spec::check(before, view, task, base);
+                let removal = self.invariants.removals.get(&task.service).copied();
+                let found = slots_within_spec::check(before, view, task, base, removal);
                 self.must("slots_within_spec", found);
                 let found = broken_slots_use_the_budget::check(before, view, task, base);
                 self.must("broken_slots_use_the_budget", found);
@@ -106,6 +107,9 @@ impl Sim {
                 let known = host.filter(|_| view.node(&task.node).is_some());
                 let found = stopped_before_forgotten::check(self, task, known);
                 self.must("stopped_before_forgotten", found);
+            }
+            Event::Deleted(Object::Service(service)) => {
+                self.invariants.removals.insert(service.id, view.version());
             }
             Event::Created(Object::Data(data)) => {
                 self.must("rotation_repeats_nothing", rotation_repeats_nothing::check(before, view, data));

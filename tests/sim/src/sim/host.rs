@@ -300,7 +300,9 @@ impl Sim {
 
     /// A node may join the group under this number.
     pub fn joined(&mut self, host: net::Host, raft_id: u64) {
-        if self.hosts[host].manager.as_ref().is_some_and(|m| m.raft_id == raft_id || !m.removed) {
+        let state = &self.hosts[host];
+        // One lock of the daemon covers both leaving and the start of a manager.
+        if state.leaving || state.manager.as_ref().is_some_and(|m| m.raft_id == raft_id || !m.removed) {
             return;
         }
         let start = swarm_manager_raft::core::Restored::default();

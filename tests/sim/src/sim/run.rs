@@ -59,6 +59,7 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
     sim.spread_ms = if seed.is_multiple_of(3) { 200 } else { 0 };
     play(&mut sim);
     if sim.broken.is_some() && is_told {
+        note_managers(&mut sim);
         tell_state(&mut sim);
     }
     let done = sim.user.asked.values().filter(|a| a.fate == super::user::Fate::Done).count();
@@ -79,6 +80,21 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
         moved: sim.invariants.moves.moved,
         takeovers: sim.subnet.takeovers,
         failed_trials: sim.invariants.trials.failures,
+    }
+}
+
+/// Adds the state of each running manager to the trace.
+fn note_managers(sim: &mut Sim) {
+    for host in 0..sim.hosts.len() {
+        let Some(core) = sim.running(host).map(|running| &running.core) else { continue };
+        let (id, role, term) = (core.id(), core.role(), core.term());
+        let log =
+            format!("applied {}, committed {}, last {}", core.applied(), core.committed(), core.last_index());
+        let line = format!(
+            "{host} is manager {id}: {role:?} in term {term}, {log}, voters {:?}",
+            core.members().voters()
+        );
+        sim.note(|| line);
     }
 }
 
@@ -166,11 +182,26 @@ fn in_quarantine(view: &View, now: Timestamp) -> bool {
     view.networks().any(|n| !n.released.is_empty()) || view.tasks().any(|t| held(t))
 }
 
+/// Returns true if the monitoring period of a task is still running, at whose end the leader may record that its
+/// template works.
+fn is_monitored(view: &View, now: Timestamp) -> bool {
+    view.services().filter(|service| service.is_unproven).any(|service| {
+        let period = service.spec.update.watch().max(service.spec.rollback_policy().watch());
+        let began = |task: &Task| task.status.running_since.max(task.status.confirmed_at);
+        let mut tasks = view.tasks_of_service(&service.id).filter(|task| task.is_live());
+        tasks.any(|task| began(task).plus(period).plus(Duration::from_secs(1)) > now)
+    })
+}
+
 fn at_rest(sim: &mut Sim) -> Result<(), String> {
     let leader = settles::leader(sim)?;
     let now = sim.manager_now(leader);
-    if settles::restless(sim.view()).is_empty() && in_quarantine(sim.view(), now) {
+    let can_rest = settles::restless(sim.view()).is_empty();
+    if can_rest && in_quarantine(sim.view(), now) {
         return Err("addresses are in quarantine".into());
+    }
+    if can_rest && is_monitored(sim.view(), now) {
+        return Err("a task is still monitored".into());
     }
     // A shutdown that began during the faults ends with a boot.
     if let Some(host) =
