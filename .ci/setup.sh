@@ -17,9 +17,9 @@ if ! command -v cargo-deny > /dev/null && command -v micromamba > /dev/null; the
 fi
 
 # The web interface is linted and tested with a newer Node.js than that of Debian 12.
-if ! node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 100 + minor < 2019 ? 1 : 0)' 2> /dev/null; then
-    nodejs=${XDG_CACHE_HOME:-$HOME/.cache}/swarmd-node
-    [ -x "$nodejs/bin/node" ] || micromamba create -qy -p "$nodejs" -c conda-forge nodejs=22 \
-        || { echo "Node.js 20.19 or later is needed, and cannot be installed"; exit 1; }
+if ! node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' 2> /dev/null; then
+    nodejs=${XDG_CACHE_HOME:-$HOME/.cache}/swarmd-node-26
+    [ -x "$nodejs/bin/node" ] || micromamba create -qy -p "$nodejs" -c conda-forge nodejs=26 \
+        || { echo "Node.js 26 or later is needed, and cannot be installed"; exit 1; }
     export PATH=$nodejs/bin:$PATH
 fi

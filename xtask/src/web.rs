@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use crate::program;
 
 const PAGE: &str = "web/page";
-/// Major and minor version.
-const OLDEST_NODE: [u32; 2] = [20, 19];
+/// Major version.
+const OLDEST_NODE: u32 = 26;
 
 pub fn has_node() -> bool {
     let version = program::output(Command::new("node").arg("--version"), Duration::from_secs(20));
@@ -17,13 +17,13 @@ pub fn has_node() -> bool {
 }
 
 fn is_supported(version: &str) -> bool {
-    let numbers = version.trim_start_matches('v').split('.').map_while(|number| number.parse::<u32>().ok());
-    numbers.take(2).ge(OLDEST_NODE)
+    let Some((major, _)) = version.trim_start_matches('v').split_once('.') else { return false };
+    major.parse::<u32>().is_ok_and(|major| major >= OLDEST_NODE)
 }
 
 /// Returns the name of the need, for messages.
 pub fn node() -> String {
-    format!("Node.js {}.{} or later", OLDEST_NODE[0], OLDEST_NODE[1])
+    format!("Node.js {OLDEST_NODE} or later")
 }
 
 fn npm(args: &[&str]) -> Result<()> {
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn versions_of_node_are_compared_as_numbers() {
-        let versions = ["v18.20.4\n", "v20.9.0\n", "v20.19.0\n", "v22.1.0\n", ""];
+        let versions = ["v8.17.0\n", "v24.30.0\n", "v26.0.0\n", "v100.1.0\n", ""];
         assert_eq!(versions.map(is_supported), [false, false, true, true, false]);
     }
 }
