@@ -245,7 +245,7 @@ pub(crate) fn finished(mut config: ClientConfig) -> ClientConfig {
 /// Returns the crypto provider. It is set explicitly everywhere: a process-wide default could be missing or a different
 /// one.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(swarm_sys::tls::provider())
 }
 
 fn unix_time(at: Timestamp) -> UnixTime {

@@ -67,7 +67,7 @@ pub(crate) fn main() -> ExitCode {
 
 /// Loads the CA certificates as a pull does. The daemon runs without them, with images that are loaded or built.
 fn ca_certificates() -> Option<String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_sys::tls::provider());
     rustls_platform_verifier::Verifier::new(provider).err().map(|_| {
         "no CA certificates were found, so pulls from registries and other HTTPS requests will fail: install the package \
          ca-certificates"

@@ -46,9 +46,7 @@ use crate::viewer_socket;
 pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
     // Before the executor opens its stores, which deletes entries that it does not know.
     StateDir::check_level(&args.state_dir)?;
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
-        tracing::debug!("a TLS provider is already installed");
-    }
+    swarm_sys::tls::install_provider();
     let metrics = args.metrics()?;
     let agent_runtime = runtime("swarmd-agent")?;
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());

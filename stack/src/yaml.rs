@@ -95,9 +95,9 @@ impl Tree<'_> {
     fn event(&mut self, event: Event<'_>, span: Span) -> Result<(), Stop> {
         let at = place(self.file, span.start);
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 let (tag, form) = self.tag(tag.as_deref(), at);
-                let plain = style == ScalarStyle::Plain && form == Form::AsWritten;
+                let plain = matches!(style, ScalarStyle::Plain { .. }) && form == Form::AsWritten;
                 let size = size_of::<Node>() + text.len();
                 let kind = match form {
                     Form::Binary => self.binary(&text, at),
@@ -105,16 +105,16 @@ impl Tree<'_> {
                 };
                 self.add(Node { at, tag, kind }, size, anchor)
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 let (tag, _) = self.tag(tag.as_deref(), at);
                 self.start(Node { at, tag, kind: Kind::List(Vec::new()) }, anchor)
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 let (tag, _) = self.tag(tag.as_deref(), at);
                 self.start(Node { at, tag, kind: Kind::default() }, anchor)
             }
-            Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(anchor) => match self.anchors.get(&anchor) {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end(),
+            Event::Alias { anchor_id: anchor, .. } => match self.anchors.get(&anchor) {
                 Some((_, size)) if self.size + size > LARGEST_TREE => {
                     self.stop(at, "aliases (`*`) expand to more than 64 MB here: use fewer of them")
                 }

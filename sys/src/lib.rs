@@ -1,6 +1,6 @@
 //! Linux helpers that several crates need: atomic replacement of files, listing and removal of folders, the size of the memory, processes, mounts,
 //! Unix sockets that pass open files, netlink, listening sockets, long-lived TCP connections, look-ups of names, name servers, errors with their causes,
-//! the program's own build, work whose panic ends the process.
+//! the program's own build, the TLS provider, work whose panic ends the process.
 
 pub mod build;
 pub mod error;
@@ -19,6 +19,8 @@ pub mod resolv_conf;
 pub mod tcp;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[cfg(feature = "tls")]
+pub mod tls;
 pub mod tree;
 pub mod unix_socket;
 pub mod walk;

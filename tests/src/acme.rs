@@ -87,7 +87,7 @@ impl AcmeServer {
         let ca = RootCa::create(now).expect("an authority");
         let key = NodeKey::generate().expect("a key");
         let cert = ca.issue_domain(&Csr::of(&key), "localhost", "acme".into(), (now, now.plus(DAY)));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(swarm_sys::tls::provider());
         let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let tls = tls.expect("versions").with_no_client_auth();
         let tls = tls.with_single_cert(vec![cert.expect("a certificate")], key.to_rustls()).expect("a key");

@@ -7,3 +7,6 @@ pub mod acme;
 pub mod harness;
 pub mod history;
 pub mod hosts;
+
+// These dependencies only select features: see Cargo.toml.
+use {protox as _, swarm_ctl_base as _, tonic_prost_build as _};

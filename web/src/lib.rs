@@ -120,7 +120,7 @@ impl Server {
         key: Vec<u8>,
         own_host: Option<String>,
     ) -> io::Result<Arc<Server>> {
-        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+        let provider = Arc::new(swarm_sys::tls::provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .and_then(|builder| {

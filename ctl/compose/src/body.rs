@@ -197,7 +197,7 @@ pub(crate) fn hash(request: &Request) -> String {
         .iter()
         .map(|file| json!([file.path, file.mode, file.uid, file.gid, file.text]))
         .collect();
-    format!("{:x}", Sha256::digest(json!([body, files]).to_string()))
+    hex::encode(Sha256::digest(json!([body, files]).to_string()))
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Object<'_> {
             Err(failure) if failure.is_missing() => None,
             Err(failure) => return Err(failure),
         };
-        let hash = format!("{:x}", Sha256::digest(self.body.to_string()));
+        let hash = hex::encode(Sha256::digest(self.body.to_string()));
         if let Some(existing) = existing {
             let label = |name: &str| existing["Labels"][name].as_str().unwrap_or_default();
             if self.is_external {

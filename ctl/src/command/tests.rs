@@ -157,7 +157,7 @@ macro_rules! fake {
                 request: Request<v1::UpdateClusterRequest>,
             ) -> Result<Response<v1::UpdateClusterResponse>, Status> {
                 self.settings.lock().unwrap().push(request.into_inner());
-                match self.overtaken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
+                match self.overtaken.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
                     Ok(_) => Err(Status::aborted("update out of sequence")),
                     Err(_) => Ok(Response::new(v1::UpdateClusterResponse::default())),
                 }
@@ -176,7 +176,7 @@ macro_rules! fake {
                 &self,
                 request: Request<v1::GetNodeRequest>,
             ) -> Result<Response<v1::GetNodeResponse>, Status> {
-                let refusing = self.refusing.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
+                let refusing = self.refusing.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
                 if refusing.is_ok() {
                     return Err(Status::unimplemented(""));
                 }

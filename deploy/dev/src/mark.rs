@@ -13,7 +13,7 @@ use crate::place::{Places, is_name};
 pub fn mark(places: &Places, name: &str) -> Option<String> {
     // The link is created with the cluster and never changed.
     let link = places.run.join(name).join("disk").symlink_metadata().ok()?;
-    Some(format!("{name}:{}.{:09}", link.mtime(), link.mtime_nsec())).filter(|_| is_name(name))
+    is_name(name).then(|| format!("{name}:{}.{:09}", link.mtime(), link.mtime_nsec()))
 }
 
 /// True if the cluster with this mark still exists.

@@ -142,7 +142,7 @@ fn bind(mount: &Mount) -> Option<String> {
     match &mount.kind {
         MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: true } => {
             let is_default = *propagation == swarm_types::container::Propagation::default();
-            options.extend(Some(propagation.as_str()).filter(|_| !is_default));
+            options.extend((!is_default).then_some(propagation.as_str()));
         }
         MountKind::Volume(volume) => {
             let plain = swarm_types::container::VolumeMount { no_copy: volume.no_copy, ..Default::default() };

@@ -74,7 +74,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, kind: DataKind, id:
         kind: wire(kind),
         reference: stored.id.to_string(),
         // To change labels, clients send a config with its content, but a secret without.
-        content: Some(spec.content.0.to_vec().into()).filter(|_| !spec.content.0.is_empty()),
+        content: (!spec.content.0.is_empty()).then(|| spec.content.0.to_vec().into()),
         remove_labels: gone.collect(),
         put_labels: BTreeMap::into_iter(wanted).collect(),
     };

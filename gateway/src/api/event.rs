@@ -37,7 +37,7 @@ pub(crate) async fn stream(daemon: &Daemon, call: &Call) -> Outcome<Reply> {
     let filters = call.filters()?;
     let until = Until::of(daemon, call)?;
     // The daemon takes 0 for "no past events".
-    let since_ms = Some(seconds(call.text("since"))?.max(1)).filter(|_| !call.text("since").is_empty());
+    let since_ms = (!call.text("since").is_empty()).then_some(seconds(call.text("since"))?.max(1));
     let (mut past, mut new) = of_node(daemon, since_ms, until.may_follow()).await?;
     let info = daemon.info().await?;
     if info.is_manager {

@@ -145,7 +145,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
     let request = v1::UpdateServiceRequest {
         service_id: stored.id.to_string(),
         version,
-        spec: Some((&spec).into()).filter(|_| !rollback),
+        spec: (!rollback).then(|| (&spec).into()),
         rollback,
         rollback_to: 0,
     };

@@ -99,8 +99,7 @@ impl Entry {
         let failed = |why: String| HookError(format!("POST to {}/{action}: {why}", self.place()));
         // The name and password in a URL are sent as a header.
         let wrong = |e: reqwest::Error| failed(chain(&e.without_url()));
-        // Only fails if there is one.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let client = Client::builder().build().map_err(wrong)?;
         let answer = client.post(format!("{}/{action}", self.hook)).json(&message).send().await;
         let mut answer = answer.map_err(wrong)?;
@@ -236,7 +235,7 @@ mod tests {
         let entry =
             Entry { hook: "/txt".into(), name: "_acme-challenge.a.example.".into(), value: "v1".into() };
         for (value, is_there) in [("v0", false), ("v1", true)] {
-            let text = RData::TXT(TXT::new(vec![value.to_owned()]));
+            let text = RData::TXT(TXT::try_new([value.as_bytes()].into_iter()).unwrap());
             let (found, ()) =
                 tokio::join!(look_up(&servers, &entry.name, RecordType::TXT), answer_with(&server, text));
             assert_eq!(entry.is_in(&found.unwrap()[0]), is_there);

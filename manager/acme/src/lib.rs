@@ -295,8 +295,11 @@ mod tests {
         let encoded = base64::engine::general_purpose::STANDARD.encode(made.cert.der());
         let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
         let key = rustls_pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let settings = rustls::ServerConfig::builder().with_no_client_auth();
+        swarm_sys::tls::install_provider();
+        let settings = rustls::ServerConfig::builder_with_provider(swarm_sys::tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let settings = settings.with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let directory = format!("https://{}/dir", listener.local_addr().unwrap());

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
@@ -20,7 +20,7 @@ const PROTOCOL: &[u8] = b"acme-tls/1";
 /// If the server accepts no connection.
 pub async fn answers(server: SocketAddr, name: &str, digest: &[u8; 32]) -> io::Result<bool> {
     let stream = TcpStream::connect(server).await?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(swarm_sys::tls::provider());
     let settings = ClientConfig::builder_with_provider(provider.clone());
     let settings = settings.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let mut settings = settings

@@ -45,8 +45,7 @@ struct Refusal {
 
 impl Https {
     pub(crate) fn new(roots_pem: &str) -> Result<Self, reqwest::Error> {
-        // Only fails if there is one.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let client = Client::builder()
             .tls_certs_merge(Certificate::from_pem_bundle(roots_pem.as_bytes())?)
             .https_only(true)

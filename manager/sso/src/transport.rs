@@ -19,8 +19,7 @@ pub(crate) struct Transport(pub(crate) Box<dyn Fn(HttpRequest) -> Answer + Send 
 impl Transport {
     /// `roots_pem`: authorities that are trusted beside those of the system.
     pub(crate) fn https(roots_pem: &str) -> Result<Transport, reqwest::Error> {
-        // Only fails if there is one.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let client = Client::builder()
             .tls_certs_merge(Certificate::from_pem_bundle(roots_pem.as_bytes())?)
             .https_only(true)

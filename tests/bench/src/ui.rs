@@ -68,7 +68,7 @@ pub(crate) async fn run(order: &Order) -> Result<Vec<Row>> {
 /// Runs the nodes with their services. Prints the socket of the manager when all tasks run.
 pub(crate) fn simulate(words: &[String]) -> Result<()> {
     let [folder] = words else { bail!("{WORD} FOLDER") };
-    rustls::crypto::ring::default_provider().install_default().ok();
+    swarm_sys::tls::install_provider();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start tokio")?;
     runtime.block_on(async {
         let cluster = Cluster::start(Path::new(folder), Path::new(folder), 1, NODES).await?;

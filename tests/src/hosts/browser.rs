@@ -75,8 +75,7 @@ impl Browsers {
         for root in CertificateDer::pem_slice_iter(self.roots_pem.as_bytes()) {
             roots.add(root.unwrap()).unwrap();
         }
-        let settings =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let settings = ClientConfig::builder_with_provider(Arc::new(swarm_sys::tls::provider()));
         let settings = settings.with_safe_default_protocol_versions().unwrap();
         let mut settings = settings.with_root_certificates(roots).with_no_client_auth();
         settings.alpn_protocols = vec![protocol.to_vec()];
@@ -165,16 +164,16 @@ impl Sender {
     async fn send(
         &mut self,
         request: Request<Empty<Bytes>>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<Empty<Bytes>>>> {
+    ) -> Result<Response<Incoming>, Box<TrySendError<Request<Empty<Bytes>>>>> {
         match self {
             Sender::One(sender) => {
                 // An error is returned by the next call too, with the request.
                 drop(sender.ready().await);
-                sender.try_send_request(request).await
+                sender.try_send_request(request).await.map_err(Box::new)
             }
             Sender::Two(sender) => {
                 drop(sender.ready().await);
-                sender.try_send_request(request).await
+                sender.try_send_request(request).await.map_err(Box::new)
             }
         }
     }

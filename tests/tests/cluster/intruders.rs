@@ -278,7 +278,7 @@ async fn tls_below_1_3_is_refused() {
         }
         store
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_sys::tls::provider());
     let name = {
         let id = cluster.hosts[0].credentials().identity().unwrap();
         swarm_identity::ca::server_name(&id.cluster).unwrap()

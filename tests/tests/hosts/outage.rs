@@ -38,7 +38,8 @@ impl Receiver {
 fn failed_check(h: &Hosts, via: &str) -> Vec<Value> {
     let run = |_| {
         let began = Instant::now();
-        Some(h.ctl(via, "check --format json")).filter(|_| began.elapsed() < Duration::from_secs(5))
+        let checked = h.ctl(via, "check --format json");
+        (began.elapsed() < Duration::from_secs(5)).then_some(checked)
     };
     let output = (0..3).find_map(run).expect("check ends within 5 s");
     assert_eq!(output.code, 1, "{output}");

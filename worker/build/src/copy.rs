@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use digest_io::IoWrapper;
 use sha2::{Digest as _, Sha256};
 use swarm_types::image::path_pattern::{PathPatterns, is_pattern, matches_name};
 use swarm_worker_image::Digest;
@@ -270,7 +271,9 @@ impl Sink for Sum {
         if about.is_symlink() {
             self.0.update(fs::read_link(&found.real)?.as_os_str().as_bytes());
         } else if about.is_file() {
-            io::copy(&mut File::open(&found.real)?, &mut self.0)?;
+            let mut writer = IoWrapper(std::mem::take(&mut self.0));
+            io::copy(&mut File::open(&found.real)?, &mut writer)?;
+            self.0 = writer.0;
         }
         Ok(())
     }

@@ -72,7 +72,7 @@ pub(super) async fn download(url: &str, checksum: &str, dir: &Path) -> Result<Pa
     let fail = |e: &dyn std::fmt::Display| format!("download {url}: {e}");
     let parsed = reqwest::Url::parse(url).map_err(|e| fail(&e))?;
     let path = dir.join(file_name(&parsed));
-    drop(rustls::crypto::ring::default_provider().install_default()); // only fails if there is one
+    swarm_sys::tls::install_provider();
     let client = reqwest::Client::builder()
         .connect_timeout(STALL)
         .read_timeout(STALL)
@@ -91,9 +91,9 @@ pub(super) async fn download(url: &str, checksum: &str, dir: &Path) -> Result<Pa
         file.set_modified(at).map_err(|e| fail(&e))?;
     }
     if !checksum.is_empty() {
-        let mut sum = <sha2::Sha256 as sha2::Digest>::new();
+        let mut sum = digest_io::IoWrapper(sha2::Sha256::default());
         io::copy(&mut File::open(&path).map_err(|e| fail(&e))?, &mut sum).map_err(|e| fail(&e))?;
-        let actual = Digest::from_hasher(sum);
+        let actual = Digest::from_hasher(sum.0);
         if actual.as_str() != checksum {
             return Err(fail(&format!("its checksum is {actual}, not {checksum}")));
         }

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::PathBuf;
 
+use digest_io::IoWrapper;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 use tar::EntryType;
@@ -160,13 +161,13 @@ impl Staged {
 fn stage<R: Read>(content: &mut TarReader<R>, path: PathBuf) -> Result<StagedFile, LoadError> {
     let written = || StoreError::of("write archive to disk");
     let mut out = File::create(&path).map_err(written())?;
-    let (mut sum, mut size, mut has_holes) = (Sha256::new(), 0, false);
+    let (mut sum, mut size, mut has_holes) = (IoWrapper(Sha256::new()), 0, false);
     let mut buffer = vec![0u8; 128 * 1024];
     loop {
         match content.next_piece(&mut buffer).map_err(read_error)? {
             Piece::Data(0) => break,
             Piece::Data(n) => {
-                sum.update(&buffer[..n]);
+                sum.0.update(&buffer[..n]);
                 out.write_all(&buffer[..n]).map_err(written())?;
                 size += n as u64;
             }
@@ -180,7 +181,7 @@ fn stage<R: Read>(content: &mut TarReader<R>, path: PathBuf) -> Result<StagedFil
     if has_holes {
         out.set_len(size).map_err(written())?;
     }
-    Ok(StagedFile { path, digest: Digest::from_hasher(sum), size })
+    Ok(StagedFile { path, digest: Digest::from_hasher(sum.0), size })
 }
 
 /// Normalises a name, `./a//b` to `a/b`; `None` if it leads out of the archive, or is the root.

@@ -75,8 +75,7 @@ impl<'a> Registry<'a> {
         auth: Option<&'a RegistryAuth>,
         access: Access,
     ) -> Result<Self, PullError> {
-        // only fails if another one was installed before
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let is_insecure = trust::is_insecure(settings, reference.domain()).await;
         let http = Http::new(settings, reference, (auth, access), (is_insecure, true));
         let http = http.map_err(|e| match missing_roots(&e) {

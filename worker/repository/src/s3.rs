@@ -111,8 +111,7 @@ impl S3 {
         let endpoint =
             Url::parse(&format!("{scheme}://{host}")).map_err(|e| invalid(format!("{place}: {e}")))?;
         let made = Bucket::new(endpoint.clone(), style_of(&endpoint), bucket.to_owned(), region);
-        // Fails if there is one.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let client = Client::builder().connect_timeout(CONNECT).build().map_err(io::Error::other)?;
         Ok(S3 {
             endpoint,

@@ -118,7 +118,7 @@ fn run(bundle: &Bundle, request: &ExecConfig) -> Result<i32, StartFailure> {
             drop((cgroup_entry, pidfd));
             sys::leave(files::run(work, mapping));
         }
-        let output = Some(null).filter(|_| request.detach);
+        let output = request.detach.then_some(null);
         // After the cgroups: with `nsdelegate`, which systemd sets, the kernel moves a process only between cgroups that
         // are both inside the caller's cgroup namespace.
         let entered = cgroup_entry.enter().and_then(|()| Ok(setns(pidfd, CloneFlags::CLONE_NEWCGROUP)?));

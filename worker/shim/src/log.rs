@@ -163,7 +163,7 @@ impl Writer {
     /// Opens the log in `dir` to append to it.
     pub fn open(dir: &Path, settings: LogSettings) -> io::Result<Self> {
         let current = OpenOptions::new().create(true).read(true).append(true).open(file(dir, 0))?;
-        let (size, mut last) = (current.metadata()?.len(), [b'\n']);
+        let (size, mut last) = (current.metadata()?.len(), *b"\n");
         if size > 0 {
             current.read_exact_at(&mut last, size - 1)?;
         }
@@ -177,7 +177,7 @@ impl Writer {
             has_position: false,
         };
         // A power loss may have left an incomplete line. A full disk must not prevent the start.
-        if last != [b'\n'] {
+        if last != *b"\n" {
             let _ended = writer.put(b"\n");
         }
         Ok(writer)

@@ -1,5 +1,5 @@
-//! Compiles the binaries with the oldest supported Rust, and for arm64, as the README promises. Each needs another toolchain,
-//! whose directory a variable names. `.ci/toolchains` installs both.
+//! Compiles the binaries with the oldest supported Rust, and for arm64, as the README promises. Each needs a toolchain,
+//! whose directory a variable names. `.ci/toolchains` finds or installs both.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,7 +26,8 @@ pub(super) fn oldest() -> Result<Verdict> {
 pub(super) fn arm64() -> Result<Verdict> {
     with_toolchain("SWARM_ARM64_RUST", |toolchain| {
         package::install(package::ARM64)?;
-        check(toolchain, "arm64", &["--target", "aarch64-unknown-linux-gnu"])
+        // This checks the architecture, for which an older toolchain will do.
+        check(toolchain, "arm64", &["--target", "aarch64-unknown-linux-gnu", "--ignore-rust-version"])
     })
 }
 

@@ -50,7 +50,7 @@ impl<'a> Listed<'a> {
     /// Returns a network that the called node has alone. Its default bridge always counts as used.
     pub fn of_node(network: &'a Network) -> Listed<'a> {
         let is_predefined = network.id == bridge();
-        let is_used = Some(true).filter(|_| is_predefined);
+        let is_used = is_predefined.then_some(true);
         Listed { is_predefined, is_used, ..Listed::new(network, "local") }
     }
 

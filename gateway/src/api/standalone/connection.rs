@@ -97,7 +97,7 @@ pub(crate) async fn connect(daemon: &Daemon, call: &mut Call, network: &str) -> 
                 // docker-compose 1 disconnects a new container, and connects it again with the same links.
                 let is_known =
                     links_now.iter().any(|known| known.alias == link.alias && known.leads_to(&link));
-                new.extend(Some(link).filter(|_| !is_known));
+                new.extend((!is_known).then_some(link));
             }
             others::Linked::Hosts(_) => {
                 return Err(Problem::invalid(format!(

@@ -31,7 +31,7 @@ pub(super) const MOST: usize = 1000;
 pub(super) const MOST_OF_USER: usize = 10;
 
 fn current(view: &View) -> Option<&BTreeMap<String, Login>> {
-    Some(&view.cluster()?.web.logins).filter(|_| site::keeps_logins(view))
+    site::keeps_logins(view).then_some(&view.cluster()?.web.logins)
 }
 
 /// Returns the logins and invitations that count, with their IDs.

@@ -279,7 +279,6 @@ mod tests {
     use rustls::RootCertStore;
     use rustls::client::WebPkiServerVerifier;
     use rustls::client::danger::ServerCertVerifier;
-    use rustls::crypto::ring;
     use rustls_pki_types::{ServerName, UnixTime};
     use swarm_identity::credentials::certs_from_pem;
     use swarm_identity::csr::NodeKey;
@@ -301,7 +300,7 @@ mod tests {
         for root in roots {
             let mut trusted = RootCertStore::empty();
             trusted.add(certs_from_pem(&root).unwrap().remove(0)).unwrap();
-            let provider = Arc::new(ring::default_provider());
+            let provider = Arc::new(swarm_sys::tls::provider());
             let verifier =
                 WebPkiServerVerifier::builder_with_provider(Arc::new(trusted), provider).build().unwrap();
             let name = ServerName::try_from("a.example").unwrap();

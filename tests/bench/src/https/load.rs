@@ -13,7 +13,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
@@ -60,7 +59,7 @@ impl Load {
     pub(super) fn to(to: SocketAddr, root: &CertificateDer<'static>) -> Load {
         let mut roots = RootCertStore::empty();
         roots.add(root.clone()).expect("the certificate was just made");
-        let settings = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let settings = ClientConfig::builder_with_provider(Arc::new(swarm_sys::tls::provider()));
         let settings = settings.with_safe_default_protocol_versions().expect("the provider has them");
         let mut settings = settings.with_root_certificates(roots).with_no_client_auth();
         settings.resumption = Resumption::disabled();

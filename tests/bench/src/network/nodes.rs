@@ -44,8 +44,7 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
     };
     let number = |word: &String| word.parse::<usize>().with_context(|| format!("read `{word}`"));
     let (managers, nodes, deaths) = (number(managers)?, number(nodes)?, number(deaths)?);
-    // fails if a provider is installed already, which is as good
-    rustls::crypto::ring::default_provider().install_default().ok();
+    swarm_sys::tls::install_provider();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start tokio")?;
     let ended = runtime.block_on(async {
         let cluster = Cluster::start(Path::new(disk), Path::new(memory), managers, nodes).await?;

@@ -61,7 +61,7 @@ impl Driver {
         self.agent.containers.set_networks(&set);
         self.agent.executor.networks().receive(Arc::clone(&set));
         self.networks.wanted = Some((turn, Arc::clone(&set)));
-        self.networks.unkept = Some(set).filter(|_| !self.agent.executor.networks().discards_sets());
+        self.networks.unkept = (!self.agent.executor.networks().discards_sets()).then_some(set);
         self.apply_networks();
         self.keep_networks();
     }

@@ -58,7 +58,7 @@ fn layers(texts: &[&str]) -> Vec<Vec<u8>> {
 }
 
 fn provider() {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    swarm_sys::tls::install_provider();
 }
 
 #[tokio::test]

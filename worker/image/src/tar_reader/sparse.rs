@@ -73,7 +73,7 @@ pub(super) fn old_gnu<R: Read>(
     let mut data = Vec::new();
     let (mut fields, mut goes_on) = (header[386..482].to_vec(), header[482] != 0);
     loop {
-        for field in fields.chunks_exact(24).take_while(|field| field[0] != 0) {
+        for field in fields.as_chunks::<24>().0.iter().take_while(|field| field[0] != 0) {
             data.push((natural(&field[..12])?, natural(&field[12..])?));
         }
         if !goes_on {
@@ -101,7 +101,7 @@ pub(super) fn pax<R: Read>(
         let pairs = pax.all("GNU.sparse.offset").zip(pax.all("GNU.sparse.numbytes"));
         pairs.flat_map(|(offset, length)| [decimal(offset), decimal(length)]).collect::<io::Result<_>>()?
     };
-    let data = numbers.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let data = numbers.as_chunks().0.iter().map(|&[offset, length]| (offset, length)).collect();
     Sparse::new(data, size, tar.left).map(Some)
 }
 

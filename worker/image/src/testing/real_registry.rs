@@ -19,7 +19,7 @@ pub struct RealRegistry {
 
 impl RealRegistry {
     pub async fn start(extra: &str) -> RealRegistry {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let dir = tempfile::tempdir().unwrap();
         let address = {
             let probe = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use rustls::ServerConfig;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use swarm_sys::lock;
+use swarm_sys::tls::provider;
 
 use crate::message::Certificate;
 use crate::route::{Routes, wildcard};
@@ -69,8 +70,4 @@ pub(crate) fn tls(certificates: Arc<Certificates>) -> Result<ServerConfig, rustl
     // Clients that return continue their session without a signature.
     settings.ticketer = ring::Ticketer::new()?;
     Ok(settings)
-}
-
-fn provider() -> CryptoProvider {
-    ring::default_provider()
 }

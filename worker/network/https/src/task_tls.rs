@@ -38,7 +38,7 @@ fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
 }
 
 fn settings(check: &Check) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_sys::tls::provider());
     let verifier: Arc<dyn ServerCertVerifier> = match check {
         Check::Authority => authorities(&provider)?,
         Check::Fingerprint(hex) => {

@@ -57,12 +57,12 @@ pub(crate) fn put_u32(packet: &mut [u8], at: usize, value: u32) {
 /// Returns the sum of RFC 1071 over `octets`, not inverted. It continues `earlier`, the sum of an even number
 /// of octets.
 pub(crate) fn sum(octets: &[u8], earlier: u16) -> u16 {
-    let chunks = octets.chunks_exact(4);
+    let (chunks, remainder) = octets.as_chunks::<4>();
     let mut rest = [0; 4];
-    rest[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+    rest[..remainder.len()].copy_from_slice(remainder);
     // words in the machine's byte order: the sum is the same, with its octets swapped
-    let word = |four: &[u8]| u64::from(u32::from_ne_bytes([four[0], four[1], four[2], four[3]]));
-    let total: u64 = chunks.map(word).sum::<u64>() + word(&rest);
+    let word = |four: &[u8; 4]| u64::from(u32::from_ne_bytes(*four));
+    let total: u64 = chunks.iter().map(word).sum::<u64>() + word(&rest);
     let (high, low) = (total >> 32, total & 0xffff_ffff);
     let folded = high + low;
     let own = fold((folded >> 16) + (folded & 0xffff));

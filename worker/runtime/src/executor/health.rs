@@ -122,7 +122,7 @@ impl HealthChecks {
         task: TaskId,
         is_reachable: IsReachable<'_>,
     ) -> std::convert::Infallible {
-        let Some(check) = self.check(task) else { return std::future::pending().await };
+        let Some(check) = self.check(task) else { std::future::pending().await };
         if self.containers.standalone.has(task.as_str()) {
             // As in Docker, the health is only shown, and has no other effect.
             let mut known = Known::from_now(Health::new(check));

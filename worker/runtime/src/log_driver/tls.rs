@@ -26,7 +26,7 @@ pub(super) async fn connect(
 }
 
 fn settings(driver: &LogDriver) -> io::Result<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_sys::tls::provider());
     let trusted = certificates(driver, "syslog-tls-ca-cert")?;
     // As in Docker, the option counts without a value.
     let skip = "syslog-tls-skip-verify";

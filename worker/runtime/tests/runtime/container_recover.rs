@@ -168,7 +168,7 @@ async fn daemon_to_be_killed() {
     containers.recover().await.expect("recover");
     let args = ["sh", "-c", "sleep 0.003; echo done"].map(str::to_owned).to_vec();
     let image = std::path::Path::new(&dir).join("image");
-    for n in 0.. {
+    for n in 0..=u32::MAX {
         let id = format!("c{}", n % 3);
         let config =
             ContainerConfig { layers: vec![image.clone()], args: args.clone(), ..ContainerConfig::default() };

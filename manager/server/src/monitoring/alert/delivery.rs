@@ -189,8 +189,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(20);
 
     async fn receiver() -> (TcpListener, Receiver) {
-        // Fails if another test has done it.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hook", listener.local_addr().unwrap());
         (listener, Receiver { format: MessageFormat::Json, url, smtp: String::new() })

@@ -92,8 +92,7 @@ impl Bed {
     async fn connect(&self, name: &str, protocol: &[u8]) -> std::io::Result<TlsStream<TcpStream>> {
         let mut roots = RootCertStore::empty();
         roots.add(self.root.clone()).unwrap();
-        let settings =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let settings = ClientConfig::builder_with_provider(Arc::new(swarm_sys::tls::provider()));
         let settings = settings.with_safe_default_protocol_versions().unwrap();
         let mut settings = settings.with_root_certificates(roots).with_no_client_auth();
         settings.alpn_protocols = vec![protocol.to_vec()];
@@ -202,7 +201,7 @@ async fn an_authority_gets_the_answer_to_its_challenge() {
         format!("{error:?}")
     };
     assert!(shown().await.contains("UnsupportedCriticalExtension"), "{}", shown().await);
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = swarm_sys::tls::provider();
     let contains = |octets: &[u8]| {
         let made = crate::tls_challenge::certificate("b.example", &provider).unwrap();
         made.cert[0].windows(octets.len()).any(|part| part == octets)

@@ -71,6 +71,14 @@ fn encodings_of_editors_and_json_mean_the_same() {
 }
 
 #[test]
+fn quoted_numbers_are_read_as_in_0_5_0() {
+    let with_major = |major| NVIDIA.replace("/dev/nvidiactl", &format!("/dev/nvidiactl\n    major: {major}"));
+    let spec = read(&with_major("\"195\"")).unwrap().unwrap();
+    assert_eq!(spec.container_edits.device_nodes[0].major, 195);
+    assert_eq!(read(&with_major("'195'")), read(&with_major("195")));
+}
+
+#[test]
 fn invalid_specifications_are_refused_with_the_reason() {
     let device = |edits: &str| {
         format!("cdiVersion: 0.7.0\nkind: v/c\ndevices: [{{name: a, containerEdits: {{{edits}}}}}]")

@@ -51,7 +51,7 @@ fn described(pid: i32, stat: &Stat, status: &str, id_map: &str, command: &[u8], 
 /// Returns the id that a user of the host has in its container.
 fn user(id_map: &str, host_id: u64) -> String {
     let numbers: Vec<u64> = id_map.split_whitespace().filter_map(|number| number.parse().ok()).collect();
-    let run = numbers.chunks_exact(3).find(|run| (run[1]..run[1] + run[2]).contains(&host_id));
+    let run = numbers.as_chunks::<3>().0.iter().find(|run| (run[1]..run[1] + run[2]).contains(&host_id));
     run.map_or(host_id, |run| run[0] + host_id - run[1]).to_string()
 }
 

@@ -256,7 +256,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs root, docker-registry"]
     async fn old_images_go_unless_a_service_or_a_container_needs_them() {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        swarm_sys::tls::install_provider();
         let dir = tempfile::tempdir().unwrap();
         let executor = executor(dir.path());
         let registry = RealRegistry::start("").await;

@@ -38,7 +38,7 @@ impl Topology {
             self.arrive(place.network, *id, container, delta);
             let Some(net) = self.networks.get_mut(&place.network) else { continue };
             let (task, service) = as_service(*id, container, place);
-            put_endpoint(net, place.network, container, Some(task).filter(|_| up), delta);
+            put_endpoint(net, place.network, container, up.then_some(task), delta);
             put_service(net, place.network, service.service, Some(service), delta);
         }
     }

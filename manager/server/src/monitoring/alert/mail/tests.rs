@@ -70,7 +70,10 @@ async fn the_password_is_sent_only_to_a_verified_server() {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = rustls_pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(swarm_sys::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
     for (scheme, trusted, error) in [
@@ -97,7 +100,13 @@ async fn the_password_is_sent_only_to_a_verified_server() {
         };
         let mut roots = rustls::RootCertStore::empty();
         roots.add(trusted.cert.der().clone()).unwrap();
-        let tls = || Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+        let tls = || {
+            Ok(ClientConfig::builder_with_provider(swarm_sys::tls::provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(roots)
+                .with_no_client_auth())
+        };
         let login = Credentials::new("u".into(), "p".into());
         let client = async { log_in(&mut connect(&server, tls).await?, login).await };
         match tokio::join!(client, answers) {
@@ -119,7 +128,10 @@ async fn the_password_is_sent_only_to_a_verified_server() {
 async fn a_local_relay_needs_no_trusted_certificate() {
     let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
     let key = rustls_pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(swarm_sys::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = Server::read(&format!("smtp://{}", listener.local_addr().unwrap())).unwrap();

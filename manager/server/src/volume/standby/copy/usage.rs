@@ -28,7 +28,7 @@ fn writers(own: v1::OwnVolume) -> Vec<String> {
 
 /// Returns the reason why these containers prevent a switchover; none if there are none.
 pub(super) fn reason(containers: &[String]) -> Option<String> {
-    let names = Some(containers.join(", ")).filter(|_| !containers.is_empty())?;
+    let names = (!containers.is_empty()).then(|| containers.join(", "))?;
     Some(format!("standalone container {names} can still write to the volume: remove it"))
 }
 
