@@ -24,7 +24,7 @@ use super::trial::{self, Batch};
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_dirty;
 use crate::orchestrator::slot::{Slot, of_service};
-use crate::scheduler::filter;
+use crate::scheduler::{feasibility, filter};
 use crate::service::update::policy;
 use crate::store::View;
 use crate::task::enforcer::handover;
@@ -259,6 +259,7 @@ impl Progress {
         if waits
             && status.reason != TaskReason::WaitsForService
             && !is_held(view, &new.spec, new)
+            && !fits_its_node(view, new)
             && !self.wait_until(status.applied_at.plus(patience), now)
         {
             self.no_room.get_or_insert_with(|| status.err.clone());
@@ -385,6 +386,11 @@ fn is_started_by_update(task: &Task) -> bool {
 fn is_over(view: &View, service: &Service, task: &Task) -> bool {
     let fits = |node: &Arc<Node>| filter::fits_forever(&service.spec.task, node);
     task.slot == 0 && !task.is_wanted() && !view.node(&task.node).is_some_and(fits)
+}
+
+/// True if the node of a pending global task has become suitable: the scheduler has yet to replace its error.
+fn fits_its_node(view: &View, task: &Task) -> bool {
+    task.slot == 0 && task.status.state == TaskState::Pending && feasibility::explain(view, task).is_empty()
 }
 
 /// True if a global task stays as it is, because its node takes no task with this template, as a paused one does.
