@@ -71,9 +71,10 @@ use ServerCertificateError as Error;
 /// # Errors
 /// The system has no random numbers.
 pub fn self_signed(name: &str) -> Result<(String, String), rcgen::Error> {
-    let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
-    let fingerprint = hex::encode(Sha256::digest(made.cert.der()));
-    Ok((made.cert.pem() + &made.signing_key.serialize_pem(), fingerprint))
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new([name.to_owned()])?.self_signed(&key)?;
+    let fingerprint = hex::encode(Sha256::digest(certificate.der()));
+    Ok((certificate.pem() + &key.serialize_pem(), fingerprint))
 }
 
 impl ServerCertificate {

@@ -81,7 +81,7 @@ fn a_request_for_more_gets_only_what_is_granted() {
     wish.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     wish.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     wish.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any, ExtendedKeyUsagePurpose::ServerAuth];
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let csr = Csr::from_der(wish.serialize_request(&key).unwrap().der()).unwrap();
 
     let cert = root().issue(&csr, &grant("n1", Role::Worker), NOW).unwrap();

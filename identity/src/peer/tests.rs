@@ -15,7 +15,11 @@ fn self_signed(attributes: &[(DnType, &str)]) -> Vec<u8> {
         params.distinguished_name.push(kind.clone(), *value);
     }
     params.is_ca = IsCa::ExplicitNoCa;
-    params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec()
+    params
+        .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .der()
+        .to_vec()
 }
 
 const CN: DnType = DnType::CommonName;

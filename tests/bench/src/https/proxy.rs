@@ -71,10 +71,10 @@ impl Proxies {
         for (name, size) in [("1k", 1000), ("1m", 1_000_000)] {
             fs::write(dir.join(name), vec![b'x'; size])?;
         }
-        let made = rcgen::generate_simple_self_signed([HOST.to_owned()])?;
-        let root = made.cert.der().clone();
-        let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-        fs::write(dir.join("both.pem"), certificate + &key)?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let certificate = rcgen::CertificateParams::new([HOST.to_owned()])?.self_signed(&key)?;
+        let root = certificate.der().clone();
+        fs::write(dir.join("both.pem"), certificate.pem() + &key.serialize_pem())?;
         let [server, nginx, haproxy] = [free()?, free()?, free()?];
         let pages = format!("server {{ listen {server}; access_log off; root {}; }}", dir.display());
         let tls = format!("ssl_certificate {0}/both.pem; ssl_certificate_key {0}/both.pem;", dir.display());
@@ -94,7 +94,7 @@ impl Proxies {
         let own = Certificate {
             name: HOST.into(),
             chain: vec![root.to_vec()],
-            key: made.signing_key.serialize_der(),
+            key: key.serialize_der(),
             expires_ms: u64::MAX,
         };
         ours.0.ask(&Request::Certificate(own), &[])?;

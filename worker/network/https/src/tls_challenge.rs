@@ -32,7 +32,7 @@ pub(crate) fn certificate(name: &str, provider: &CryptoProvider) -> Option<Arc<C
     }
     let mut parameters = CertificateParams::new([name.to_owned()]).ok()?;
     parameters.custom_extensions.push(CustomExtension::new_acme_identifier(&shown));
-    let key = KeyPair::generate().ok()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
     let certificate = parameters.self_signed(&key).ok()?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let key = provider.key_provider.load_private_key(key).ok()?;
