@@ -19,7 +19,6 @@ pub mod resolv_conf;
 pub mod tcp;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[cfg(feature = "tls")]
 pub mod tls;
 pub mod tree;
 pub mod unix_socket;
