@@ -158,8 +158,8 @@ fn make_root(root: &Path, kernel: &Kernel, programs: &[(PathBuf, String)]) -> Re
         libraries.extend(libraries_of(program)?);
         let to = root.join(place);
         fs::copy(program, &to).with_context(|| format!("copy {}", program.display()))?;
-        // The whole root file system is in the guest's memory, so debug symbols are removed.
-        program::show(Command::new("strip").arg("--strip-debug").arg(&to))?;
+        // The whole root file system is in the guest's memory, and symbols are half of a program.
+        program::show(Command::new("strip").arg(&to))?;
     }
     for library in libraries {
         let to = root.join(library.strip_prefix("/").context("a library's path")?);
