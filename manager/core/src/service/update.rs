@@ -36,6 +36,7 @@ use swarm_types::time::Timestamp;
 use failure::fail;
 use outdated::Outdated;
 pub use progress::Progress;
+pub(crate) use progress::is_held;
 use status::{ended, is_rollback, put_status, running};
 use turns::Turns;
 

@@ -18,6 +18,7 @@ use crate::monitoring::slot::{self, Obstacle, Standing, classify, has_ended, ser
 use crate::node::absence::{is_away, is_lost};
 use crate::orchestrator::dirty::is_current;
 use crate::orchestrator::slot::{Slot, of_service};
+use crate::service::update::is_held;
 use crate::store::View;
 
 /// Number of tasks that may end in a slot before the change has failed. The cluster continues to replace them.
@@ -138,8 +139,8 @@ fn unfinished(
         (None, slot::State::Waits(Obstacle::Data | Obstacle::Node)) => State::Waits {
             failure: failure(Cause::NoNode, task, 0, &format!(": {}", task.status.err)),
             since: task.status.applied_at.max(task.meta.created_at),
-            // The update does not pause for the successor of a task whose node is down.
-            is_beside: old.is_some_and(|old| !is_away(view, old)),
+            // The update does not pause for the successor of a task whose node is down, or of a global one on a paused node.
+            is_beside: old.is_some_and(|old| !is_away(view, old) && !is_held(view, &task.spec, task)),
         },
         (None, _) => State::Starting { has_failed: !ended.is_empty() },
     }

@@ -394,6 +394,6 @@ fn fits_its_node(view: &View, task: &Task) -> bool {
 }
 
 /// True if a global task stays as it is, because its node takes no task with this template, as a paused one does.
-fn is_held(view: &View, template: &TaskSpec, task: &Task) -> bool {
+pub(crate) fn is_held(view: &View, template: &TaskSpec, task: &Task) -> bool {
     task.slot == 0 && !is_lost(task) && view.node(&task.node).is_some_and(|n| !n.takes(&template.container))
 }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::ServiceSpec;
+use swarm_types::service::rollout::Rollout;
 use swarm_types::task::TaskSpec;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::testing::{SpecBuilder, service};
 
 use super::*;
+use crate::monitoring::rollout;
 use crate::orchestrator::slot::{Slot, numbered};
 use crate::testbed::Testbed;
 
@@ -366,6 +368,10 @@ fn a_global_successor_waits_for_its_paused_node() {
     world.settle(MINUTE);
     assert_eq!(world.update_of(&id), "updating: update in progress", "{}", world.tasks(&id));
     assert_eq!((world.running(&id, "a"), world.running(&id, "b")), (1, 1));
+    let view = world.view();
+    let service = view.service(&id).unwrap();
+    let (result, _) = rollout::read(&view, service, rollout::Since::change_of(service), world.now);
+    assert!(matches!(result, Rollout::Failed(_)), "a client that waits gets a result: {result:?}");
     world.edit_node("w1", |node| node.spec.availability = Availability::Active);
     world.settle(MINUTE);
     assert_eq!(world.update_of(&id), "completed: update completed", "{}", world.tasks(&id));
