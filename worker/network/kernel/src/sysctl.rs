@@ -22,6 +22,12 @@ fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()
 }
 
+/// True if the error shows that a setting holds without being written: it disables IPv6 on a device that has none,
+/// because of a small MTU or of the kernel.
+fn is_implied(key: &str, value: &str, err: &io::Error) -> bool {
+    err.kind() == io::ErrorKind::NotFound && key.ends_with("/disable_ipv6") && value == "1"
+}
+
 /// Returns the device in a key such as `ipv4/conf/eth0/rp_filter`.
 pub(crate) fn device(key: &str) -> Option<&str> {
     let mut parts = key.split('/').skip(1);
@@ -53,6 +59,7 @@ impl Watched {
         for (key, value) in rest {
             match path(key).and_then(File::open) {
                 Ok(file) if has_value(&file, value) => drop(self.0.insert(key.clone(), file)),
+                Err(err) if is_implied(key, value, &err) => {}
                 Ok(_) | Err(_) => is_wrong = true,
             }
         }
@@ -76,10 +83,11 @@ pub(crate) fn differences(
         return Ok(Vec::new());
     }
     enter(namespace)?;
-    let look = |(key, value): (&String, &String)| {
-        let there = path(key).and_then(fs::read_to_string).ok();
-        let same = there.as_ref().is_some_and(|there| words(there) == words(value));
-        (!same).then(|| (key.clone(), there.map(|there| there.trim().to_owned())))
+    let look = |(key, value): (&String, &String)| match path(key).and_then(fs::read_to_string) {
+        Ok(there) if words(&there) == words(value) => None,
+        Ok(there) => Some((key.clone(), Some(there.trim().to_owned()))),
+        Err(err) if is_implied(key, value, &err) => None,
+        Err(_) => Some((key.clone(), None)),
     };
     let different = wanted.iter().filter_map(look).collect();
     enter(home)?;
@@ -113,6 +121,7 @@ pub(crate) fn apply(
             Ok(count) => written += count,
             // The plan has this for the devices of other programs too, and Docker removes one with each container.
             Err(err) if err.kind() == io::ErrorKind::NotFound && key.ends_with("/accept_ra") => {}
+            Err(err) if is_implied(key, value, &err) => {}
             Err(err) => failed.push((key.clone(), err)),
         }
     }

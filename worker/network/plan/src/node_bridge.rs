@@ -53,6 +53,8 @@ struct Endpoint<'a> {
     mac: Mac,
     /// MTU of both devices; 0: the default.
     mtu: u32,
+    /// True if the container has an IPv6 address on this network.
+    has_ipv6: bool,
     /// Name of the container's device.
     inside: String,
     /// Name of the host's device.
@@ -90,6 +92,7 @@ fn endpoints<'a>(task: &'a LocalTask, networks: &'a NodeNetworks, facts: &Facts)
                     None => address::task_mac(task.id, &place.addrs),
                 },
                 mtu: mtu(network, facts),
+                has_ipv6: Version::V6.first(&place.addrs).is_some(),
                 inside: device_name(task, n),
                 outside: device(task.id, network.id),
                 is_way_out: out == Some(network.id),
@@ -150,14 +153,12 @@ fn connect(host: &mut Namespace, endpoint: &Endpoint<'_>) -> Vec<Route> {
     host.addrs.insert((name.clone(), address::host_net(endpoint.gateway)));
     let addrs: Vec<IpAddr> = endpoint.addrs().collect();
     host.neighbours.extend(addrs.iter().map(|addr| ((name.clone(), *addr), endpoint.mac)));
-    match endpoint.version {
-        Version::V4 => {
-            // Lets local programs reach published ports at 127.0.0.1, on this device only.
-            host.sysctls.insert(format!("ipv4/conf/{name}/route_localnet"), "1".into());
-            host.sysctls.insert(format!("ipv4/conf/{name}/send_redirects"), "0".into());
-        }
-        Version::V6 => host.sysctls.extend(with_ipv6(name)),
+    if endpoint.version == Version::V4 {
+        // Lets local programs reach published ports at 127.0.0.1, on this device only.
+        host.sysctls.insert(format!("ipv4/conf/{name}/route_localnet"), "1".into());
+        host.sysctls.insert(format!("ipv4/conf/{name}/send_redirects"), "0".into());
     }
+    host.sysctls.extend(ipv6_settings(endpoint, name));
     let way = RouteTarget::Device { name: name.clone(), via: None };
     let route = |addr| Route {
         table: MAIN,
@@ -169,10 +170,14 @@ fn connect(host: &mut Namespace, endpoint: &Endpoint<'_>) -> Vec<Route> {
     addrs.into_iter().map(route).collect()
 }
 
-/// Returns the settings of a device that has IPv6, with addresses and routes from swarmd only.
-fn with_ipv6(device: &str) -> [(String, String); 3] {
-    [("disable_ipv6", "0"), ("accept_dad", "0"), ("accept_ra", "0")]
-        .map(|(name, value)| (format!("ipv6/conf/{device}/{name}"), value.to_owned()))
+/// Returns the IPv6 settings of either device of a pair: addresses and routes come from swarmd only. With the kernel's
+/// defaults, the host would accept a container's router advertisements (CVE-2020-13401).
+fn ipv6_settings(endpoint: &Endpoint<'_>, device: &str) -> impl Iterator<Item = (String, String)> {
+    let settings: &[(&str, &str)] = match endpoint.has_ipv6 {
+        true => &[("disable_ipv6", "0"), ("accept_dad", "0"), ("accept_ra", "0")],
+        false => &[("disable_ipv6", "1")],
+    };
+    settings.iter().map(move |(name, value)| (format!("ipv6/conf/{device}/{name}"), (*value).to_owned()))
 }
 
 /// Returns the contents of a container's namespace.
@@ -184,9 +189,7 @@ fn container(endpoints: &[Endpoint<'_>]) -> Namespace {
         ns.links.insert(name.clone(), Link { kind, mac: Some(endpoint.mac), mtu: endpoint.mtu });
         ns.addrs.insert((name.clone(), task::seen(endpoint.addr, endpoint.net)));
         ns.neighbours.insert((name.clone(), endpoint.gateway), GATEWAY_MAC);
-        if endpoint.version == Version::V6 {
-            ns.sysctls.extend(with_ipv6(name));
-        }
+        ns.sysctls.extend(ipv6_settings(endpoint, name));
         let route = |to, via| Route {
             table: MAIN,
             to,

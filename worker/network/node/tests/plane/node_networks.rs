@@ -25,7 +25,7 @@ fn on(network: NetworkId) -> AttachmentSpec {
 }
 
 /// A container on these networks, or on the default bridge.
-fn container(name: &str, networks: &[NetworkId]) -> Task {
+pub(super) fn container(name: &str, networks: &[NetworkId]) -> Task {
     let mut task = Task { id: name.into(), service: swarm_types::task::STANDALONE.into(), ..Task::default() };
     Arc::make_mut(&mut task.service_annotations).name = name.into();
     let spec = Arc::make_mut(&mut task.spec);
@@ -38,7 +38,7 @@ async fn create(plane: &DataPlane, spec: NetworkSpec) -> NetworkId {
     plane.create(spec, Timestamp::ZERO).await.unwrap()
 }
 
-async fn attach(plane: &DataPlane, task: &Task) -> (PathBuf, Ipv4Addr) {
+pub(super) async fn attach(plane: &DataPlane, task: &Task) -> (PathBuf, Ipv4Addr) {
     let links = plane.attach(task).await.unwrap();
     let IpAddr::V4(addr) = links.given[0].addrs[0] else { panic!("{links:?}") };
     (links.namespace.unwrap(), addr)
@@ -258,6 +258,51 @@ fn ipv6_reaches_neighbours_and_the_host() {
         assert!(to.is_ipv6() && reaches(&from, to), "{to}");
         let gateway = plane.of_node()[&six].subnets[1].gateway;
         assert!(reaches(&from, gateway));
+    });
+}
+
+/// True if a device has IPv6. One with an MTU below 1280 has no settings for it.
+fn has_ipv6(namespace: &Path, device: &str) -> bool {
+    run(namespace, &format!("grep -qx 0 /proc/sys/net/ipv6/conf/{device}/disable_ipv6")).0
+}
+
+#[test]
+fn only_the_devices_of_a_network_with_ipv6_have_it() {
+    alone(|place| async move {
+        let plane = place.open();
+        plane.apply(Arc::default()).await;
+        let four = create(&plane, spec("four")).await;
+        let six = create(&plane, NetworkSpec { ipv6: true, ..spec("six") }).await;
+        let task = container("app", &[four, six]);
+        let (app, _) = attach(&plane, &task).await;
+        plane.join(&task, on(bridge())).await.unwrap();
+        let devices = ["lo", "eth0", "eth1", "eth2"];
+        let enabled: Vec<_> = devices.into_iter().filter(|device| has_ipv6(&app, device)).collect();
+        assert_eq!(enabled, ["lo", "eth1"]);
+        assert_eq!(run(&app, "ip -6 -o addr show dev eth0").1, "", "it has no link-local address");
+        let on_host = here("grep -lx 0 /proc/sys/net/ipv6/conf/sw-*/disable_ipv6");
+        assert_eq!(on_host.lines().count(), 1, "{on_host}");
+        assert_eq!(plane.check(None).await.unwrap(), []);
+    });
+}
+
+/// The kernel removes the IPv6 settings of a device with a small MTU, and restores the defaults when it grows.
+#[test]
+fn ipv6_stays_disabled_when_the_mtu_is_too_small_for_it_and_grows() {
+    alone(|place| async move {
+        here("ip route add default via 192.0.2.9; ip link set under0 mtu 1200");
+        let plane = place.open();
+        plane.apply(Arc::default()).await;
+        let (namespace, _) = attach(&plane, &container("tool", &[])).await;
+        let device = || run(&namespace, "ip link show eth0").1;
+        assert!(device().contains("mtu 1200"), "{}", device());
+        assert_eq!(plane.status().borrow().problems, []);
+        assert_eq!(plane.check(None).await.unwrap(), []);
+        here("ip link set under0 mtu 1400");
+        let settings = || here("cat /proc/sys/net/ipv6/conf/sw-*/disable_ipv6");
+        while !device().contains("mtu 1400") || has_ipv6(&namespace, "eth0") || settings() != "1\n" {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     });
 }
 

@@ -1,5 +1,8 @@
-//! Routes from router advertisements stay when the host begins to forward.
+//! Router advertisements: the host keeps the routes of its routers when it begins to forward, and takes none from containers.
 
+use swarm_types::network::node_network::bridge;
+
+use super::node_networks::{attach, container};
 use super::*;
 
 /// Sends a router advertisement with a lifetime of half an hour.
@@ -10,6 +13,16 @@ wire = socket.if_nametoindex('wire')
 s.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
 s.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, wire)
 s.sendto(struct.pack('!BBHBBHII', 134, 0, 0, 64, 0, 1800, 0, 0), ('ff02::1', 0, 0, wire))\" 2>&1";
+
+/// Sends the same from `eth0` as an Ethernet frame, which needs `NET_RAW` but no IPv6 on the device.
+const ADVERTISE_RAW: &str = "python3 -c \"
+import socket, struct
+addrs = b''.join(socket.inet_pton(socket.AF_INET6, addr) for addr in ['fe80::7', 'ff02::1'])
+message = lambda checksum: struct.pack('!BBHBBHII', 134, 0, checksum, 64, 0, 1800, 0, 0)
+checksum = -sum(struct.unpack('!24H', addrs + message(0)), 16 + socket.IPPROTO_ICMPV6) % 0xffff
+header = struct.pack('!IHBB', 6 << 28, 16, socket.IPPROTO_ICMPV6, 255)
+s = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
+s.sendto(header + addrs + message(checksum), ('eth0', 0x86dd, 0, 0, bytes.fromhex('333300000001')))\" 2>&1";
 
 #[test]
 fn an_advertised_route_stays_when_the_first_port_is_published() {
@@ -36,5 +49,20 @@ fn an_advertised_route_stays_when_the_first_port_is_published() {
         let setting = |name: &str| here(&format!("cat /proc/sys/net/ipv6/conf/{name}"));
         assert_eq!((&*setting("all/forwarding"), &*setting("under0/accept_ra")), ("1\n", "2\n"));
         assert!(route().contains("proto ra"), "{:?}", route());
+    });
+}
+
+#[test]
+fn a_container_cannot_become_the_router_of_its_host() {
+    alone(|place| async move {
+        let plane = place.open();
+        plane.apply(Arc::default()).await;
+        let (namespace, _) = attach(&plane, &container("tool", &[])).await;
+        let gateway = plane.of_node()[&bridge()].subnets[0].gateway;
+        // The first reply shows that the pair carries packets, and the second that the host has handled the frame.
+        let ping = format!("ping -c1 -w30 {gateway}");
+        let (is_sent, output) = run(&namespace, &format!("{ping} && {ADVERTISE_RAW} && {ping}"));
+        assert!(is_sent, "{output}");
+        assert_eq!(here("ip -6 route show default"), "");
     });
 }
