@@ -1,6 +1,7 @@
 //! A test machine: Debian with its own kernel and systemd in qemu, controlled by SSH.
 
 pub mod cache;
+mod clock;
 pub mod command;
 pub mod network;
 pub mod qemu;
@@ -91,6 +92,7 @@ impl Machine {
     }
 
     /// Waits for the end of the boot, and opens the SSH connection that all commands share: a key exchange takes seconds.
+    /// Then sets the clock, if it runs in real time.
     pub fn wait_for_boot(&self) -> Result<()> {
         let has_booted = || {
             ensure!(self.is_on(), "qemu has ended: {}", self.qemu.errors());
@@ -103,7 +105,7 @@ impl Machine {
         connect.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&errors)?);
         let status = connect.status().context("run ssh")?;
         ensure!(status.success(), "connect to {}: {}", self.name, last_lines(&errors, 5));
-        Ok(())
+        if self.qemu.has_own_time()? { Ok(()) } else { clock::synchronize(self) }
     }
 
     fn disconnect(&self) {

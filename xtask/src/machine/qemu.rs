@@ -38,12 +38,22 @@ impl Qemu {
         self.file("command").exists()
     }
 
+    /// True if the clock follows the instructions of the CPU instead of real time.
+    pub fn has_own_time(&self) -> Result<bool> {
+        Ok(self.command()?.lines().any(|word| word == "-icount"))
+    }
+
+    /// Returns the stored command, with one word in each line.
+    fn command(&self) -> Result<String> {
+        fs::read_to_string(self.file("command")).context("read the command line of qemu")
+    }
+
     pub fn file(&self, name: impl AsRef<Path>) -> PathBuf {
         self.directory.join(name)
     }
 
     pub fn start(&self) -> Result<()> {
-        let words = fs::read_to_string(self.file("command")).context("read the command line of qemu")?;
+        let words = self.command()?;
         let lock = File::create(self.file("running")).context("create a lock file")?;
         lock.lock().context("take the lock of qemu")?;
         // A session of its own outlives the terminal, and gets its own share of the CPUs (sched(7), autogroup).
