@@ -100,7 +100,9 @@ impl FailedTask {
 impl Trouble {
     /// True if the end of the failed task has been reported.
     pub(crate) fn is_known(&self) -> bool {
-        self.task.as_ref().is_none_or(|task| task.state.is_terminal() || !task.err.is_empty())
+        // The error of a starting task only says what it waits for, such as "not healthy yet".
+        let cannot_start = |task: &FailedTask| task.state < TaskState::Starting && !task.err.is_empty();
+        self.task.as_ref().is_none_or(|task| task.state.is_terminal() || cannot_start(task))
     }
 
     /// Returns the exit code of a job's program, with which the command exits.
@@ -188,6 +190,20 @@ mod tests {
         };
         let service = "app".into();
         Trouble { what, service, task: Some(task), is_new: false, has_previous: true, is_job: false }
+    }
+
+    #[test]
+    fn the_reason_for_which_a_task_waits_to_run_is_not_its_failure() {
+        let in_state = |what, state, err| {
+            let trouble = trouble(what, err);
+            Trouble { task: trouble.task.clone().map(|task| FailedTask { state, ..task }), ..trouble }
+        };
+        let paused = What::Paused { word: "update", message: String::new() };
+        for what in [paused, What::RolledBack { image: "app:1".into() }, What::Failed { times: 3 }] {
+            assert!(!in_state(what.clone(), TaskState::Starting, "not healthy yet").is_known(), "{what:?}");
+            assert!(in_state(what.clone(), TaskState::Failed, "unhealthy").is_known(), "{what:?}");
+        }
+        assert!(in_state(What::NotPrepared { times: 3 }, TaskState::Preparing, "no such image").is_known());
     }
 
     #[test]
