@@ -5,6 +5,7 @@
 
 mod shop;
 mod usage;
+mod warnings;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use super::churn::{self, Dice};
 use super::probe::{addr, page_from};
 use super::random_fault::Fault;
 use shop::{Release, Shop};
+use warnings::FaultTimes;
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 const NODES: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
@@ -49,6 +51,7 @@ fn nothing_is_lost_and_nothing_leaks() {
     let mut shop = Shop::open(h);
     until_serving(h, &shop);
     let (began, mut counts, mut samples) = (Instant::now(), Counts::default(), Vec::new());
+    let mut fault_times = FaultTimes::default();
     while began.elapsed() < duration || samples.len() < LEAST_ROUNDS {
         let round = samples.len();
         println!("round {round}, after {} s", began.elapsed().as_secs());
@@ -60,7 +63,7 @@ fn nothing_is_lost_and_nothing_leaks() {
         assert_eq!([report.failures, report.refused].concat(), [""; 0], "requests failed without a fault");
         counts.answered_without_faults += report.answered;
 
-        let report = under_load(h, || fault(h, &mut shop, round, &mut dice));
+        let report = under_load(h, || fault(h, &mut shop, round, &mut dice, &mut fault_times));
         counts.faults += 1;
         counts.answered_during_faults += report.answered;
         counts.failed_during_faults += report.failures.len() + report.refused.len();
@@ -75,6 +78,10 @@ fn nothing_is_lost_and_nothing_leaks() {
     shop.check_schedules(began.elapsed(), counts.backups);
     shop.check_restore();
     assert!(leaks.is_empty(), "not flat in the second half:\n{}", leaks.join("\n"));
+    for line in hosts.complaints().into_iter().filter(|line| fault_times.explain(line)) {
+        println!("during a fault: {line}");
+        hosts.expect_log(&[&line]);
+    }
     hosts.end();
 }
 
@@ -90,7 +97,7 @@ fn planned_work(shop: &mut Shop<'_>, via: &str, dice: &mut Dice, counts: &mut Co
 }
 
 /// Causes a fault, half of the time in the middle of a deploy, and waits until the cluster has recovered.
-fn fault(h: &Hosts, shop: &mut Shop<'_>, round: usize, dice: &mut Dice) {
+fn fault(h: &Hosts, shop: &mut Shop<'_>, round: usize, dice: &mut Dice, times: &mut FaultTimes) {
     let host = dice.pick(&NODES);
     let (host, fault) = match round {
         // The database crashes once, before the measurements count.
@@ -103,7 +110,7 @@ fn fault(h: &Hosts, shop: &mut Shop<'_>, round: usize, dice: &mut Dice) {
         std::thread::sleep(dice.millis(0..2000));
     }
     println!("{fault:?} on {host} for {length:.1?}{}", if is_deploying { ", during a deploy" } else { "" });
-    fault.during(h, host, Box::new(|| std::thread::sleep(length)));
+    times.record(|| fault.during(h, host, Box::new(|| std::thread::sleep(length))));
     until_serving(h, shop);
 }
 
