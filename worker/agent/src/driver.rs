@@ -2,6 +2,7 @@
 //! async tasks that it starts.
 
 mod networks;
+mod status_log;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -9,8 +10,6 @@ use std::time::Duration;
 
 use swarm_types::id::{Seed, TaskId};
 use swarm_types::network::set::NetworkSet;
-use swarm_types::task::reason::TaskReason;
-use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 use swarm_worker_core::agent::{Agent as Core, Effect, Input, LostReason};
@@ -549,13 +548,8 @@ impl Driver {
     }
 
     fn report(&mut self, statuses: Vec<(TaskId, TaskStatus)>) {
-        let has_failed = |status: &TaskStatus| {
-            !status.err.is_empty()
-                && status.reason != TaskReason::WaitsForVolume
-                && status.state != TaskState::Shutdown
-        };
-        for (task, status) in statuses.iter().filter(|(_, status)| has_failed(status)) {
-            info!(task.id = %task, state = %status.state, error = status.err, "task failed");
+        for (task, status) in &statuses {
+            status_log::write(task, status);
         }
         // If the queue does not accept the report, the session is ending, and the next one reports all
         // statuses again.
