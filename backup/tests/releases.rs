@@ -5,7 +5,7 @@ use std::io::Read;
 
 #[test]
 fn backups_of_all_releases_open() {
-    for release in ["ff0f340", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
+    for release in ["ff0f340", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"] {
         let keys = swarm_backup::keys(&fs::read_to_string(format!("tests/releases/{release}.key")).unwrap());
         let file = fs::read(format!("tests/releases/{release}.swb")).unwrap();
         let keys = keys.unwrap();

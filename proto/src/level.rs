@@ -22,7 +22,7 @@ pub const CURRENT: u32 = swarm_types::container::CONTAINER_LEVEL;
 pub const LAST_UNREPORTED: u32 = 3;
 /// Names of the releases, by level.
 pub const RELEASES: [&str; CURRENT as usize + 1] =
-    ["80a0fc7", "207b6d1", "ff0f340", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+    ["80a0fc7", "207b6d1", "ff0f340", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
 
 /// Returns the release with a level, such as `0.2.0 (feature level 3)`.
 pub fn release(level: u32) -> String {

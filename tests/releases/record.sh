@@ -166,7 +166,7 @@ answers_data() {
 
 answers_domains() {
     local method
-    for method in ListDomains ListAlerts GetBackupTarget; do ask Control $method; done
+    for method in ListDomains ListAlerts GetBackupTarget ListStacks; do ask Control $method; done
 }
 
 answers() {

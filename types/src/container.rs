@@ -208,7 +208,7 @@ impl ContainerSpec {
 /// Level of nodes that put tasks on their default bridge.
 pub const NODE_BRIDGE_LEVEL: u32 = 3;
 /// Feature level of this version, which its nodes report. Every release has the next number.
-pub const CONTAINER_LEVEL: u32 = 7;
+pub const CONTAINER_LEVEL: u32 = 8;
 
 /// Rights of a program that differ from Docker's default.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
