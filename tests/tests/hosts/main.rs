@@ -41,6 +41,7 @@ mod network_capture;
 mod network_churn;
 mod network_connections;
 mod network_daemons;
+mod network_exposure;
 mod network_ipv6;
 mod network_keys;
 mod network_loss;

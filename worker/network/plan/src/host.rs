@@ -143,7 +143,8 @@ impl Host<'_> {
         let key = [Field::L4Proto, Field::DestinationPort];
         let nat = |point, priority, rules| Chain::base(ChainKind::Nat, point, priority, rules);
         let at = [[version.daddr()].as_slice(), &key].concat();
-        let mut pre = dispatch(version);
+        let mut pre = Vec::from_iter((version == Version::V4).then(skip_loopback));
+        pre.extend(dispatch(version));
         if !others.is_empty() {
             pre.extend(elsewhere(version));
             table = table
@@ -300,6 +301,13 @@ fn into_ingress() -> Vec<Rule> {
     ]
 }
 
+/// Returns the first rule of a chain that translates incoming packets. The host's own connections are translated at `output`, so
+/// a packet to 127.0.0.1 comes from a neighbour here. The kernel drops it only if it keeps that destination (CVE-2025-54388).
+pub(crate) fn skip_loopback() -> Rule {
+    Rule::new([Statement::is(Field::IpDaddr, loopback()), Statement::Verdict(Verdict::Accept)])
+        .comment("no port is published to others at 127.0.0.1")
+}
+
 /// Returns the rules for ports on this host's addresses. Ports on one address take precedence over those on all.
 fn dispatch(version: Version) -> Vec<Rule> {
     let local = || vec![Statement::is(Field::FibDestinationType, LOCAL)];
@@ -353,7 +361,7 @@ fn own_loopback() -> Route {
     Route { table: address::LOCAL, to, way, src: None, metric: 2000 }
 }
 
-fn loopback() -> IpNet {
+pub(crate) fn loopback() -> IpNet {
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8))
 }
 

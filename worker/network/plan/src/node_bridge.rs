@@ -24,6 +24,7 @@ use super::address::{self, GATEWAY_MAC, MAIN, Version};
 use super::firewall::{
     Chain, ChainKind, Choice, Chooser, Compare, Field, HookPoint, Rule, Statement, Table, Value, Verdict,
 };
+use super::host::{loopback, skip_loopback};
 use super::ingress::{ESTABLISHED, RELATED};
 use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, RouteTarget};
 use super::node_network::{device_name, is_on, mtu, way_out};
@@ -255,8 +256,9 @@ fn table(endpoints: &[Endpoint<'_>]) -> Option<Table> {
     if *version == Version::V4 {
         let ports: Vec<Rule> =
             endpoints.iter().filter(|endpoint| endpoint.is_way_out).flat_map(ports).collect();
+        let incoming = (!ports.is_empty()).then(skip_loopback).into_iter().chain(ports.clone()).collect();
         table = table
-            .chain("c_pre", nat(HookPoint::Prerouting, DSTNAT, ports.clone()))
+            .chain("c_pre", nat(HookPoint::Prerouting, DSTNAT, incoming))
             .chain("c_out", nat(HookPoint::Output, DSTNAT, ports));
     }
     Some(table)
@@ -265,10 +267,6 @@ fn table(endpoints: &[Endpoint<'_>]) -> Option<Table> {
 /// Returns the subnet of all link-local addresses.
 fn link_local() -> IpNet {
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 0, 0), 16))
-}
-
-fn loopback() -> IpNet {
-    IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8))
 }
 
 /// Drops packets with another source address than the container's own, and those to programs that listen on
@@ -441,7 +439,9 @@ mod tests {
         let host = &plan.namespaces[&Place::Host];
         assert_eq!((plan.namespaces.len(), host.links.len()), (3, 2));
         let [table] = host.tables.as_slice() else { panic!("{:?}", host.tables) };
-        assert_eq!((table.name.as_str(), table.chains["c_pre"].rules.len()), ("sw_bridge", 2));
+        assert_eq!((table.name.as_str(), table.chains["c_out"].rules.len()), ("sw_bridge", 2));
+        let incoming = [vec![skip_loopback()], table.chains["c_out"].rules.clone()].concat();
+        assert_eq!(table.chains["c_pre"].rules, incoming);
         assert_eq!(plan.namespaces[&tasks[0].place()].tables, [], "no names there");
     }
 
@@ -456,7 +456,7 @@ mod tests {
         assert_eq!(name, "eth0");
         assert_eq!(own.tables.len(), 1, "the other network has names");
         let host = &plan.namespaces[&Place::Host];
-        let ports: Vec<_> = host.tables.iter().map(|table| table.chains["c_pre"].rules.len()).collect();
+        let ports: Vec<_> = host.tables.iter().map(|table| table.chains["c_out"].rules.len()).collect();
         assert_eq!((host.links.len(), host.tables.len(), ports.iter().sum::<usize>()), (2, 2, 1));
     }
 

@@ -1,0 +1,44 @@
+//! With default settings, a node lets no client reach more than the user has published.
+
+use swarm_tests::hosts::{Hosts, until};
+
+use super::probe::{PAGE, addr, page_from};
+
+fn sh(h: &Hosts, host: &str, script: &str) -> String {
+    let result = h.sh(host, &format!("set -e; {script}"));
+    assert_eq!(result.code, 0, "{script}: {result:?}");
+    result.out
+}
+
+fn is_reached(h: &Hosts, from: &str, to: &str) -> bool {
+    h.sh(from, &format!("curl -gsf -m 1 http://{to}/who")).code == 0
+}
+
+/// Connects the client to m1 by a link of their own, on which m1 has 192.168.77.1.
+fn add_link(h: &Hosts) {
+    let namespace = format!("swarm-{}-client", h.cluster.name());
+    sh(h, "m1", &format!("ip link add lan1 type veth peer name lan1 netns {namespace}"));
+    sh(h, "m1", "ip addr add 192.168.77.1/24 dev lan1; ip link set lan1 up");
+    sh(h, "client", "ip addr add 192.168.77.2/24 dev lan1; ip link set lan1 up");
+}
+
+#[test]
+fn a_neighbour_reaches_no_port_on_loopback() {
+    let h = Hosts::up(1, 0);
+    let ports = "-p 127.0.0.1:8081:80 -p published=8082,target=80,ip=127.0.0.1,mode=host -p 8084:80";
+    h.ok("m1", &format!("service create -d --name web {ports} {PAGE}"));
+    h.ok("m1", &format!("run -d --name alone -p 127.0.0.1:8083:80 {PAGE}"));
+    let local = ["127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"];
+    for to in local {
+        until(&format!("m1 reaches {to}"), || page_from(&h, "m1", to).is_some());
+    }
+    add_link(&h);
+    sh(&h, "client", "sysctl -qw net.ipv4.conf.lan1.route_localnet=1; ip addr del 127.0.0.1/8 dev lo");
+    sh(&h, "client", "ip route add 127.0.0.1 via 192.168.77.1");
+    until("the neighbour reaches the open port", || is_reached(&h, "client", "192.168.77.1:8084"));
+    assert_eq!(local.map(|to| is_reached(&h, "client", to)), [false; 3]);
+    h.ok("m1", "rm -f alone");
+    h.ok("m1", "service rm web");
+    h.until_no_containers();
+    h.end();
+}
