@@ -29,6 +29,7 @@ end_containers() {
 }
 
 # Deletes the tables `sw_*` of nftables. By netlink, because swarmd does not need nft, while every Debian has Perl.
+# `sw_forward` stays until the next boot, like the IP forwarding that it restricts: other programs may rely on that by now.
 remove_tables() {
     perl -e '
         my ($GET_TABLE, $DELETE_TABLE, $BATCH_BEGIN, $BATCH_END, $NFTABLES) = (0xa01, 0xa02, 16, 17, 10);
@@ -46,7 +47,7 @@ remove_tables() {
                 last LIST if unpack("x4 S", $table) < 16; # NLMSG_DONE or NLMSG_ERROR
                 # The first attribute is the name.
                 my ($family, $length, $name) = unpack("x16 C x3 S x2 Z*", $table);
-                next if $name !~ /^sw_/;
+                next if $name !~ /^sw_/ || $name eq "sw_forward";
                 $batch .= message($DELETE_TABLE, $REQUEST, $family, 0, substr($table, 20, ($length + 3) & ~3));
             }
         }

@@ -21,6 +21,7 @@ use swarm_worker_network_plan::kernel::{Namespace, Place, Plan};
 use tokio::sync::watch;
 use tracing::warn;
 
+use crate::forwarding::Forwarding;
 use crate::kernel::{Applied, Difference, KernelError, Settings};
 use crate::links::{self, OpenNamespaces, Work, Works};
 use crate::namespace::Folder;
@@ -47,6 +48,7 @@ pub(crate) struct Engine {
     firewalls: probe::Memory,
     /// Their rules for incoming packets, which hold for published ports.
     host_rules: probe::HostRules,
+    forwarding: Forwarding,
     unmade: BTreeMap<Place, NetworkProblem>,
     plan: BTreeMap<Place, Arc<Namespace>>,
     has_plan: bool,
@@ -74,6 +76,7 @@ impl Engine {
         let (audit_at, settings_at) = (now + settings.audit, now + settings.settings);
         let look_at = now + settings.look;
         let mut engine = Self {
+            forwarding: Forwarding::open(&settings),
             settings,
             folder,
             home,
@@ -233,6 +236,7 @@ impl Engine {
     /// Applies the plan to each namespace that differs from it or whose state is unknown. Returns the number of
     /// changes in each.
     fn work(&mut self) -> BTreeMap<Place, usize> {
+        self.plan_forwarding();
         self.open_namespaces();
         let places = self
             .namespaces

@@ -26,6 +26,8 @@ pub struct Settings {
     pub folder: PathBuf,
     /// Path of the namespace that is [`Place::Host`]; none: the namespace in which [`Kernel::open`] is called.
     pub host: Option<PathBuf>,
+    /// Root of the file system with the host's sysctl files.
+    pub root: PathBuf,
     /// Interval at which namespaces are compared with the plan, in case notifications were lost. Those of tasks take turns.
     pub audit: Duration,
     /// Time between the notification of a foreign change and its repair, to collect further changes.
@@ -43,7 +45,7 @@ impl Settings {
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         let (audit, settle) = (Duration::from_secs(30), Duration::from_millis(100));
         let (settings, look) = (Duration::from_secs(1), Duration::from_secs(5));
-        Self { folder: folder.into(), host: None, audit, settle, settings, look }
+        Self { folder: folder.into(), host: None, root: "/".into(), audit, settle, settings, look }
     }
 }
 

@@ -13,6 +13,7 @@ mod describe;
 mod engine;
 mod feature;
 pub mod floating;
+mod forwarding;
 mod kernel;
 mod link;
 mod links;

@@ -1,5 +1,7 @@
 //! Settings below `/proc/sys/net`, which belong to the network namespace of the calling thread.
 
+pub(crate) mod files;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;

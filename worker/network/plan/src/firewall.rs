@@ -157,6 +157,9 @@ pub enum Chooser {
 pub enum Field {
     Iifname,
     Oifname,
+    /// Type of a virtual device, such as `bridge` (`meta iifkind`, `meta oifkind`). No rule on it matches a physical one.
+    IifKind,
+    OifKind,
     IpSaddr,
     IpDaddr,
     Ip6Saddr,

@@ -24,6 +24,7 @@ use super::address::{self, INGRESS, INGRESS_MAC, MAIN, TUNNEL, UPLINK, UPLINK_MA
 use super::firewall::{
     Chain, ChainKind, Compare, Field, HookPoint, MapElements, Rule, Statement, Table, Value, Verdict,
 };
+use super::forwarding;
 use super::ingress::{self, ESTABLISHED, INVALID, RELATED};
 use super::kernel::{Link, LinkKind, Namespace, Place, Route, RouteTarget};
 use super::port::{Held, Ports};
@@ -92,13 +93,13 @@ impl Host<'_> {
             let own = |name: &str| format!("{}/conf/{INGRESS}/{name}", family_word(*version));
             settings.extend(match version {
                 Version::V4 => vec![
-                    // As Docker does. The rules of `forward` accept connections to published ports of tasks only.
-                    ("ipv4/ip_forward".into(), "1"),
+                    // The rules of `forward` admit published ports only, and `forwarding` guards the other devices.
+                    (forwarding::sysctl(Version::V4).into(), "1"),
                     // Lets local programs reach published ports at 127.0.0.1, on this device only.
                     (own("route_localnet"), "1"),
                     (own("send_redirects"), "0"),
                 ],
-                Version::V6 => vec![("ipv6/conf/all/forwarding".into(), "1"), (own("accept_ra"), "0")],
+                Version::V6 => vec![(forwarding::sysctl(Version::V6).into(), "1"), (own("accept_ra"), "0")],
             });
             if *version == Version::V6 {
                 let devices = self.ground.facts.router_devices.iter();

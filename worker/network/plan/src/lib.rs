@@ -26,6 +26,7 @@ pub mod task;
 pub mod address;
 mod adopted_port;
 pub mod fit;
+pub mod forwarding;
 pub mod listening;
 mod members;
 pub mod path_mtu;

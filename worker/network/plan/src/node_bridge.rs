@@ -24,6 +24,7 @@ use super::address::{self, GATEWAY_MAC, MAIN, Version};
 use super::firewall::{
     Chain, ChainKind, Choice, Chooser, Compare, Field, HookPoint, Rule, Statement, Table, Value, Verdict,
 };
+use super::forwarding;
 use super::host::{loopback, skip_loopback};
 use super::ingress::{ESTABLISHED, RELATED};
 use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, RouteTarget};
@@ -137,9 +138,9 @@ pub fn extend<'a>(
         routes.extend(connect(host, endpoint));
     }
     host.routes = Arc::new(routes);
-    host.sysctls.insert("ipv4/ip_forward".into(), "1".into());
+    host.sysctls.insert(forwarding::sysctl(Version::V4).into(), "1".into());
     if tables.keys().any(|(_, version)| *version == Version::V6) {
-        host.sysctls.insert("ipv6/conf/all/forwarding".into(), "1".into());
+        host.sysctls.insert(forwarding::sysctl(Version::V6).into(), "1".into());
         let learns = |device: &String| (format!("ipv6/conf/{device}/accept_ra"), "2".to_owned());
         host.sysctls.extend(facts.router_devices.iter().map(learns));
     }

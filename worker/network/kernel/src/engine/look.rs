@@ -41,9 +41,18 @@ impl Engine {
         }
     }
 
-    /// Applies changes of the host's rules to published ports.
+    /// Adds the guard against routing to the plan, if the next pass or an earlier one turns forwarding on.
+    pub(super) fn plan_forwarding(&mut self) {
+        if let (Some(netns), Some(plan)) = (self.namespaces.get(&Place::Host), self.plan.get_mut(&Place::Host)) {
+            self.forwarding.note(netns, &self.home, plan);
+            self.forwarding.guard(plan);
+        }
+    }
+
+    /// Applies changes of the host's rules to published ports, and those of its sysctl files to forwarding.
     pub(super) fn follow_host_rules(&mut self) {
-        if self.plan_host_rules(true) {
+        let has_other_guard = self.plan.get_mut(&Place::Host).is_some_and(|plan| self.forwarding.guard(plan));
+        if self.plan_host_rules(true) || has_other_guard {
             // A repair that is due has to be counted as one.
             if self.repair_at.is_some() {
                 self.repair();
@@ -106,6 +115,7 @@ impl Engine {
         (self.looked_at, self.look_at) = (now, now + self.settings.look);
         self.general.clear();
         self.host_rules.expire();
+        self.forwarding.read_files();
         let links = self.namespaces.values().flat_map(|netns| netns.want.links.values());
         let vxlans = links.filter_map(|link| match link.kind {
             LinkKind::Vxlan { local, port, .. } => Some((local, port)),

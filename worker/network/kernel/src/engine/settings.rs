@@ -3,9 +3,11 @@
 use std::fs::File;
 use std::io;
 
+use swarm_worker_network_plan::kernel::Place;
+
 use crate::links::Work;
 use crate::netns::Netns;
-use crate::sysctl;
+use crate::{forwarding, sysctl};
 
 /// Writes the sysctls that are not known to be right. `is_last`: devices exist by now, so failures are reported; before,
 /// they are expected.
@@ -23,11 +25,14 @@ fn try_write(netns: &Netns, work: &mut Work, home: &File, is_last: bool) -> io::
         |device: &str| work.created.contains(device) || want.links.get(device) != have.links.get(device);
     let stays_right =
         |key: &str| work.right_sysctls.contains(key) && !sysctl::device(key).is_some_and(is_changed);
+    // The rules that restrict forwarding have to exist first.
+    let must_wait = |key: &str| !is_last && netns.place == Place::Host && forwarding::is_switch(key);
     // The kernel looks a path up among those of all namespaces, so that each access takes longer with each task.
     let due = want.sysctls.iter().filter(|(key, value)| {
         have.sysctls.get(*key) != Some(*value)
             && !sysctl::device(key).is_some_and(is_missing)
             && !stays_right(key)
+            && !must_wait(key)
     });
     let due = due.map(|(key, value)| (key.clone(), value.clone())).collect();
     let (written, failed) = sysctl::apply(&netns.file, home, &due)?;

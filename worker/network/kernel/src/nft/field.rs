@@ -43,6 +43,8 @@ pub(crate) fn shape(field: Field) -> Shape {
     let (bytes, kind, native, source) = match field {
         Field::Iifname => (NAME_BYTES, kind::NAME, true, Meta(meta::IIFNAME)),
         Field::Oifname => (NAME_BYTES, kind::NAME, true, Meta(meta::OIFNAME)),
+        Field::IifKind => (NAME_BYTES, kind::NAME, true, Meta(meta::IIFKIND)),
+        Field::OifKind => (NAME_BYTES, kind::NAME, true, Meta(meta::OIFKIND)),
         Field::IpSaddr => (4, kind::IP, false, Payload(Header::Network, 12)),
         Field::IpDaddr => (4, kind::IP, false, Payload(Header::Network, 16)),
         Field::Ip6Saddr => (16, kind::IP6, false, Payload(Header::Network, 8)),

@@ -65,6 +65,8 @@ pub(crate) mod meta {
     pub(crate) const IIFTYPE: u32 = 8;
     pub(crate) const NFPROTO: u32 = 15;
     pub(crate) const L4PROTO: u32 = 16;
+    pub(crate) const IIFKIND: u32 = 26;
+    pub(crate) const OIFKIND: u32 = 27;
 }
 
 /// Keys of `ct` expressions.

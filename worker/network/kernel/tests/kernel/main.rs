@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod firewalls;
+mod forwarding;
 mod paths;
 mod plan;
 mod planned;

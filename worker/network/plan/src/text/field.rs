@@ -16,6 +16,8 @@ impl Field {
         match self {
             Field::Iifname => "iifname",
             Field::Oifname => "oifname",
+            Field::IifKind => "meta iifkind",
+            Field::OifKind => "meta oifkind",
             Field::IpSaddr => "ip saddr",
             Field::IpDaddr => "ip daddr",
             Field::Ip6Saddr => "ip6 saddr",

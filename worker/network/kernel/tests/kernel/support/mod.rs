@@ -22,6 +22,8 @@ use swarm_worker_network_plan::kernel::{Link, LinkKind, Mac, Namespace, Place, P
 pub struct World {
     host: String,
     folder: tempfile::TempDir,
+    /// Holds the sysctl files of the host.
+    pub root: tempfile::TempDir,
 }
 
 pub fn sandbox() -> Place {
@@ -37,14 +39,14 @@ impl World {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let host = format!("swk{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         run("ip", &["netns", "add", &host]);
-        let world = Self { host, folder: tempfile::tempdir().unwrap() };
+        let world = Self { host, folder: tempfile::tempdir().unwrap(), root: tempfile::tempdir().unwrap() };
         world.at(Place::Host, "ip link set lo up");
         world
     }
 
     pub fn settings(&self) -> Settings {
         let host = Some(PathBuf::from(format!("/run/netns/{}", self.host)));
-        Settings { host, ..Settings::new(self.folder.path()) }
+        Settings { host, root: self.root.path().into(), ..Settings::new(self.folder.path()) }
     }
 
     pub fn kernel(&self) -> Kernel {
