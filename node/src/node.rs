@@ -150,6 +150,7 @@ impl Node {
         // From a client of a release without this setting.
         if let Some(spec) = request.spec.as_mut().filter(|spec| spec.published_ports.is_empty()) {
             spec.published_ports = ClusterSpec::default().published_ports.as_str().into();
+            spec.published_ports_chosen = Some(false);
         }
         let spec = request.spec.clone().map(ClusterSpec::try_from).transpose();
         let mut spec = spec.map_err(|e| Status::invalid_argument(e.to_string()))?.unwrap_or_default();

@@ -24,7 +24,7 @@ use crate::defaults;
 use crate::id::{ClusterId, NodeId};
 use crate::meta::{Annotations, Meta};
 use crate::network::floating::FloatingAddress;
-use crate::network::published_ports::PublishedPorts;
+use crate::network::published_ports::{ModeOrigin, PublishedPorts};
 use crate::time::Timestamp;
 use crate::volume::backup::BackupTarget;
 
@@ -142,6 +142,8 @@ pub struct ClusterSpec {
     pub data_path_port: u16,
     /// Rules of the hosts' firewalls that hold for published ports.
     pub published_ports: PublishedPorts,
+    /// Origin of that mode; none: not recorded, and unchanged in an update.
+    pub published_ports_origin: Option<ModeOrigin>,
     /// What was adopted from Docker Swarm. None: nothing; in a request: no choice, and an empty value removes it.
     pub adoption: Option<adoption::Adoption>,
     /// Lifetime of the tunnels' keys: after this time the nodes create new ones.
@@ -161,6 +163,16 @@ impl ClusterSpec {
     pub fn ingress_size(&self, pool: &IpNet) -> u8 {
         let usual = defaults::ingress_subnet().prefix_len();
         (pool.prefix_len() + 2).min(self.subnet_size).max(usual)
+    }
+}
+
+impl ClusterSpec {
+    /// Returns the origin of `published_ports`. No release that does not record it had `strict` as its default.
+    pub fn port_mode_origin(&self) -> ModeOrigin {
+        self.published_ports_origin.unwrap_or(match self.published_ports {
+            PublishedPorts::Strict => ModeOrigin::User,
+            PublishedPorts::Open | PublishedPorts::Firewall => ModeOrigin::Default,
+        })
     }
 }
 
@@ -184,7 +196,8 @@ impl Default for ClusterSpec {
             address_pools: vec![defaults::address_pool()],
             subnet_size: defaults::SUBNET_SIZE,
             data_path_port: defaults::DATA_PATH_PORT,
-            published_ports: PublishedPorts::Firewall,
+            published_ports: PublishedPorts::Strict,
+            published_ports_origin: Some(ModeOrigin::Default),
             adoption: None,
             key_rotation: defaults::KEY_ROTATION,
             trusted_proxies: Vec::new(),

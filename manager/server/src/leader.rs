@@ -18,7 +18,7 @@ use swarm_manager_core::store::{Event, Key, Object, Transaction};
 use swarm_manager_raft::node::ProposeError;
 use swarm_proto::v1::session_message::Message;
 use swarm_types::id::NodeId;
-use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::published_ports::{ClosedPorts, OPEN_PORTS};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Timestamp;
 use tokio::sync::mpsc;
@@ -333,6 +333,9 @@ impl Driver {
                 ),
                 None if subject == OPEN_PORTS => {
                     tracing::info!(node.id = %node, problem = text, "host firewall rules do not apply to published ports");
+                }
+                None if ClosedPorts::of(problem).is_some() => {
+                    tracing::info!(node.id = %node, subject, problem = text, "host firewall closes a published port");
                 }
                 None => {
                     tracing::warn!(node.id = %node, subject, problem = text, "node has a problem with its networks");

@@ -8,7 +8,7 @@ use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::cluster::rebalancing::{FailedMove, Rebalancing};
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::NodeId;
-use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::backup::BackupTarget;
 use swarm_types::web::WebAccess;
@@ -23,6 +23,10 @@ pub(super) fn published_ports(text: &str) -> Result<PublishedPorts, Malformed> {
         "" => Ok(PublishedPorts::Open),
         _ => text.parse::<PublishedPorts>().map_err(|e| Malformed::new("published_ports", e)),
     }
+}
+
+pub(super) fn mode_origin(is_chosen: bool) -> ModeOrigin {
+    if is_chosen { ModeOrigin::User } else { ModeOrigin::Default }
 }
 
 impl From<&ClusterSpec> for v1::ClusterSpec {
@@ -42,6 +46,7 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             subnet_size: s.subnet_size.into(),
             data_path_port: s.data_path_port.into(),
             published_ports: s.published_ports.as_str().into(),
+            published_ports_chosen: s.published_ports_origin.map(|origin| origin == ModeOrigin::User),
             adoption: s.adoption.as_ref().map(Into::into),
             key_rotation_ms: ms(s.key_rotation),
             node_down_grace_ms: Some(ms(s.node_down_grace)),
@@ -84,6 +89,7 @@ impl TryFrom<v1::ClusterSpec> for ClusterSpec {
             subnet_size: if subnet_size == 0 { default.subnet_size } else { subnet_size },
             data_path_port: if data_path_port == 0 { default.data_path_port } else { data_path_port },
             published_ports: published_ports(&s.published_ports)?,
+            published_ports_origin: s.published_ports_chosen.map(mode_origin),
             adoption: s.adoption.map(TryInto::try_into).transpose()?,
             key_rotation: match s.key_rotation_ms {
                 0 => default.key_rotation,

@@ -11,7 +11,7 @@ use swarm_types::network::set::{
 };
 use swarm_types::task::assignment::AssignmentsKind;
 
-use super::cluster::published_ports;
+use super::cluster::{mode_origin, published_ports};
 use super::network::{
     addr, addrs, balance, driver, endpoint_mode, listeners, maybe_addr, maybe_text, net, ports, short, texts,
 };
@@ -20,6 +20,7 @@ use super::standalone::{from_places, places};
 use super::task::port_numbers;
 use super::{Malformed, id, required};
 use crate::v1;
+use swarm_types::network::published_ports::ModeOrigin;
 use v1::network_change::Change;
 
 impl v1::Networks {
@@ -131,6 +132,7 @@ impl From<&SelfPart> for v1::SelfPart {
             certificates: Some((&s.certificates).into()),
             data_port: s.data_port.into(),
             published_ports: s.published_ports.as_str().into(),
+            published_ports_by_default: s.published_ports_origin == ModeOrigin::Default,
             adopted_ports: super::adoption::write_ports(&s.adopted_ports),
             mtu: s.mtu,
             key_epoch: s.key_epoch,
@@ -154,6 +156,7 @@ impl TryFrom<v1::SelfPart> for SelfPart {
             certificates: s.certificates.map(Into::into).unwrap_or_default(),
             data_port: short(s.data_port, "data_port")?,
             published_ports: published_ports(&s.published_ports)?,
+            published_ports_origin: mode_origin(!s.published_ports_by_default),
             adopted_ports: super::adoption::read_ports(&s.adopted_ports, "adopted_ports")?,
             mtu: s.mtu,
             key_epoch: s.key_epoch,

@@ -241,7 +241,7 @@ fn alerts_are_stored_with_their_receivers_and_shown_without() {
 #[test]
 fn a_cluster_of_a_release_keeps_its_ports_open() {
     let new = v1::ClusterSpec::from(&ClusterSpec::default());
-    assert_eq!(new.published_ports, "firewall");
+    assert_eq!((new.published_ports.as_str(), new.published_ports_chosen), ("strict", Some(false)));
     let with =
         |text: &str| ClusterSpec::try_from(v1::ClusterSpec { published_ports: text.into(), ..new.clone() });
     assert_eq!(with("").unwrap().published_ports.as_str(), "open");

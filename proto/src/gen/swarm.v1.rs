@@ -1467,10 +1467,14 @@ pub struct ClusterSpec {
     /// UDP port of VXLAN, from 1024 to 49151. The encrypted tunnel uses the next port. Default: 4789.
     #[prost(uint32, tag = "9")]
     pub data_path_port: u32,
-    /// Which rules of a host's firewall apply to published ports: `open`, `firewall` or `strict`. If empty, it is `firewall`
+    /// Which rules of a host's firewall apply to published ports: `open`, `firewall` or `strict`. If empty, it is `strict`
     /// for a new cluster, unchanged in an update, and `open` in a stored cluster.
     #[prost(string, tag = "170")]
     pub published_ports: ::prost::alloc::string::String,
+    /// True if a user has set that mode, as any update that changes it does. It then applies to adopted ports too, and nodes do not
+    /// report ports that are open against a default-deny policy. If absent, it is unchanged in an update, and otherwise true for `strict`.
+    #[prost(bool, optional, tag = "1630")]
+    pub published_ports_chosen: ::core::option::Option<bool>,
     /// Lifetime of the tunnel keys, at least 1 second. Default: 12 hours.
     #[prost(uint64, tag = "10")]
     pub key_rotation_ms: u64,
@@ -22375,6 +22379,9 @@ pub struct SelfPart {
     /// As in ClusterSpec. Empty: `open`.
     #[prost(string, tag = "170")]
     pub published_ports: ::prost::alloc::string::String,
+    /// True unless a user has set that mode.
+    #[prost(bool, tag = "1630")]
+    pub published_ports_by_default: bool,
     /// As `Adoption.ports`.
     #[prost(string, repeated, tag = "1390")]
     pub adopted_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

@@ -268,6 +268,8 @@ pub static TABLE: &[Row] = &[
     harmless(7, "BrowserLogin.aliases"),
     setting(7, "SsoProvider.no_groups_scope"),
     setting(7, "SsoProvider.trust_email"),
+    // 0.7.0. Without this, `strict` applies to adopted ports too, and `check` asks for a mode again.
+    harmless(8, "ClusterSpec.published_ports_chosen"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

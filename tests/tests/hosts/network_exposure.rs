@@ -42,3 +42,35 @@ fn a_neighbour_reaches_no_port_on_loopback() {
     h.until_no_containers();
     h.end();
 }
+
+#[test]
+fn a_default_deny_policy_closes_published_ports_and_commands_print_the_rule() {
+    let h = Hosts::up(1, 0);
+    let rules = "ct state established,related accept; iif lo accept; tcp dport { 2377, 8080 } accept";
+    sh(
+        &h,
+        "m1",
+        &format!(
+            "nft 'table inet own {{ chain input {{ type filter hook input priority 0; policy drop; {rules}; }}; }}'"
+        ),
+    );
+    let at = |port: u16| format!("{}:{port}", addr(&h, "m1"));
+    let advice = |line: &str| {
+        let result = h.ctl("m1", line);
+        assert_eq!(result.code, 0, "{line}: {result}");
+        let rules = result.err.lines().filter_map(|line| line.split_once("to open it, run: "));
+        rules.map(|(_, rule)| rule.to_owned()).collect::<Vec<_>>()
+    };
+    let rule = |port: u16| format!("nft insert rule inet own input tcp dport '{{ {port} }}' accept");
+    assert_eq!(advice(&format!("service create -q --name db -p 5432:80 -p 8080:80 {PAGE}")), [rule(5432)]);
+    assert_eq!([5432, 8080].map(|port| is_reached(&h, "client", &at(port))), [false, true]);
+    assert!(h.ctl("m1", "check").out.contains("closed port 5432/tcp"));
+    sh(&h, "m1", &rule(5432));
+    until("the port to open", || is_reached(&h, "client", &at(5432)));
+    assert_eq!(advice("service update -q --publish-add 6379:80 db"), [rule(6379)]);
+    assert_eq!(advice(&format!("run -d --name alone -p 9000:80 {PAGE}")), [rule(9000)]);
+    h.ok("m1", "rm -f alone");
+    h.ok("m1", "service rm db");
+    h.until_no_containers();
+    h.end();
+}

@@ -1,9 +1,19 @@
 //! The cluster's setting for the effect of a host's firewall on the ports that are published there.
 
+use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
+
+use super::endpoint::{Port, Protocol};
+use super::set::NetworkProblem;
+use crate::text::port;
 
 /// Subject of the problems that name ports which [`PublishedPorts::Firewall`] would close.
 pub const OPEN_PORTS: &str = "open ports";
+/// Subject of the problems that name ports which are open against a default-deny policy, in a mode that no user has set.
+pub const EXPOSED_PORTS: &str = "exposed ports";
+/// Beginning of the subject of [`ClosedPorts`].
+const CLOSED_PORT: &str = "closed port ";
 
 /// Rules of a host for incoming packets that hold for its published ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -17,7 +27,61 @@ pub enum PublishedPorts {
     Strict,
 }
 
+/// Origin of a cluster's [`PublishedPorts`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ModeOrigin {
+    /// A user has set the mode, and it applies to all ports.
+    #[default]
+    User,
+    /// It is the default of the release that has created the cluster.
+    Default,
+}
+
+/// Published ports that the default policy of a node closes for all clients. That may be intended, so it is no fault.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClosedPorts {
+    /// Transport protocol.
+    pub protocol: Protocol,
+    /// Published numbers.
+    pub numbers: RangeInclusive<u16>,
+}
+
+impl ClosedPorts {
+    /// Returns the ports that a node's report is about, if it is of this kind.
+    pub fn of(problem: &NetworkProblem) -> Option<Self> {
+        let (numbers, protocol) = port::exposed(problem.subject.strip_prefix(CLOSED_PORT)?).ok()?;
+        Some(Self { protocol, numbers })
+    }
+
+    /// Returns the report about these ports.
+    pub fn report(&self, text: String) -> NetworkProblem {
+        NetworkProblem { subject: format!("{CLOSED_PORT}{self}"), text, target: None }
+    }
+
+    /// True if a published port is one of them. No firewall closes one on a loopback address.
+    pub fn contains(&self, port: &Port) -> bool {
+        let is_local = port.host_ip.is_some_and(|ip| ip.is_loopback());
+        port.protocol == self.protocol && self.numbers.contains(&port.published) && !is_local
+    }
+}
+
+impl fmt::Display for ClosedPorts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, last, protocol) = (self.numbers.start(), self.numbers.end(), self.protocol.as_str());
+        if first == last { write!(f, "{first}/{protocol}") } else { write!(f, "{first}-{last}/{protocol}") }
+    }
+}
+
 impl PublishedPorts {
+    /// Returns the mode for a port from Docker Swarm. No default policy has closed it there, so only a user's choice may.
+    #[must_use]
+    pub fn of_adopted(self, origin: ModeOrigin) -> Self {
+        match (self, origin) {
+            (Self::Strict, ModeOrigin::Default) => Self::Firewall,
+            (Self::Strict, ModeOrigin::User) | (Self::Open | Self::Firewall, _) => self,
+        }
+    }
+
     /// Returns the value of `--published-ports`.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -20,7 +20,7 @@ use crate::network::NetworkDriver;
 use crate::network::endpoint::{Balance, EndpointMode, Listener, Port};
 use crate::network::floating::FloatingPart;
 use crate::network::port_source::PortSources;
-use crate::network::published_ports::PublishedPorts;
+use crate::network::published_ports::{ModeOrigin, PublishedPorts};
 use crate::standalone::StandalonePlaces;
 use crate::task::assignment::AssignmentsKind;
 
@@ -68,6 +68,8 @@ pub struct SelfPart {
     pub data_port: u16,
     /// See [`crate::cluster::ClusterSpec::published_ports`].
     pub published_ports: PublishedPorts,
+    /// Origin of that mode.
+    pub published_ports_origin: ModeOrigin,
     /// See [`crate::cluster::adoption::Adoption::ports`].
     pub adopted_ports: std::collections::BTreeSet<crate::cluster::adoption::AdoptedPort>,
     /// Key generation of the tunnel. The node creates a new key when it increases.

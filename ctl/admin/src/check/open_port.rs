@@ -1,11 +1,15 @@
-//! Published ports that are open although rules of their host close them: the cluster has `--published-ports=open`.
+//! Published ports that are open although rules of their host close them: `--published-ports` is not `strict`.
 
 use swarm_ctl_base::client::Client;
 use swarm_proto::v1::NodeNetworkCheck;
-use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::published_ports::{EXPOSED_PORTS, OPEN_PORTS};
 
 /// Command that closes such ports.
 pub(super) const REMEDY: &str = "swarmctl update --published-ports=firewall";
+
+/// Remedy for ports that are open against a default-deny policy.
+pub(super) const CHOOSE_MODE: &str = "allow the ports that clients need in each node's firewall, including adopted ones, and run \
+     `swarmctl update --published-ports=strict`; `--published-ports=firewall` keeps them open";
 
 /// Returns a warning for each of the nodes' reports about such ports.
 pub(crate) async fn open_ports(client: &Client) -> Vec<String> {
@@ -18,8 +22,13 @@ pub(crate) async fn open_ports(client: &Client) -> Vec<String> {
 }
 
 fn warnings(check: &NodeNetworkCheck) -> Vec<String> {
-    let open = check.problems.iter().filter(|problem| problem.subject == OPEN_PORTS);
-    open.map(|problem| format!("on {}, with `{REMEDY}`, {}", check.node_name, problem.text)).collect()
+    let node = &check.node_name;
+    let warnings = check.problems.iter().filter_map(|problem| match problem.subject.as_str() {
+        OPEN_PORTS => Some(format!("on {node}, with `{REMEDY}`, {}", problem.text)),
+        EXPOSED_PORTS => Some(format!("on {node}, {}: {CHOOSE_MODE}", problem.text)),
+        _ => None,
+    });
+    warnings.collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::container::LogDriver;
 use swarm_types::container::user_namespace::Userns;
 use swarm_types::domain::trusted_proxy::TrustedProxy;
-use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::valid::Invalid;
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
@@ -56,7 +56,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     key_rotation: Option<Duration>,
     /// Host firewall rules that apply to published ports: open (none), firewall (rules that match a port or a source), strict
-    /// (also a default deny policy) [default: firewall]
+    /// (also a default deny policy) [default: strict, except for adopted ports]
     #[arg(long, value_name = "MODE")]
     published_ports: Option<PublishedPorts>,
     /// Address or subnet of a load balancer in front of the nodes that is trusted to report client addresses for domains; add
@@ -134,7 +134,9 @@ impl Settings {
         }
         spec.snapshot_interval = self.snapshot_interval.unwrap_or(spec.snapshot_interval);
         spec.max_snapshots = self.max_snapshots.unwrap_or(spec.max_snapshots);
-        spec.published_ports = self.published_ports.unwrap_or(spec.published_ports);
+        if let Some(mode) = self.published_ports {
+            (spec.published_ports, spec.published_ports_origin) = (mode, Some(ModeOrigin::User));
+        }
         spec.key_rotation = self.key_rotation.unwrap_or(spec.key_rotation);
         spec.autolock = self.autolock.unwrap_or(spec.autolock);
         if !self.trust_proxy.is_empty() {
@@ -161,9 +163,10 @@ mod tests {
             Settings { autolock: given, ..Settings::default() }.apply(&mut spec).unwrap();
             assert_eq!(spec.autolock, kept);
         }
-        for (given, kept) in [(None, "firewall"), (Some(PublishedPorts::Open), "open"), (None, "open")] {
+        for (given, kept) in [(None, "strict"), (Some(PublishedPorts::Open), "open"), (None, "open")] {
             Settings { published_ports: given, ..Settings::default() }.apply(&mut spec).unwrap();
             assert_eq!(spec.published_ports.as_str(), kept);
+            assert_eq!(spec.port_mode_origin() == ModeOrigin::User, kept == "open");
         }
         for (given, kept) in
             [(None, None), (Some(true), Some(true)), (None, Some(true)), (Some(false), Some(false))]

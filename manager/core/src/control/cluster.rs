@@ -8,7 +8,7 @@
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey, adoption};
 use swarm_types::container::{NODE_BRIDGE_LEVEL, log};
 use swarm_types::id::{ClusterId, NodeId};
-use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
 use swarm_types::valid;
 use swarm_types::volume::HeldVolume;
@@ -147,6 +147,10 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     spec.volume_pool = spec.volume_pool.or(cluster.spec.volume_pool);
     spec.log_driver = spec.log_driver.or_else(|| cluster.spec.log_driver.clone());
     spec.adoption = spec.adoption.or_else(|| cluster.spec.adoption.clone());
+    spec.published_ports_origin = match spec.published_ports == cluster.spec.published_ports {
+        true => spec.published_ports_origin.or(cluster.spec.published_ports_origin),
+        false => Some(ModeOrigin::User),
+    };
     valid::cluster(&spec)?;
     spec.adoption.take_if(|adoption| adoption.is_empty());
     let ports = |spec: &ClusterSpec| spec.adoption.clone().unwrap_or_default().ports;

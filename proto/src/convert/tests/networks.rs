@@ -86,6 +86,7 @@ pub(super) fn network_changes() -> Vec<NetworkChange> {
         },
         data_port: 7777,
         published_ports: swarm_types::network::published_ports::PublishedPorts::Strict,
+        published_ports_origin: swarm_types::network::published_ports::ModeOrigin::Default,
         adopted_ports: ["514/udp".parse().unwrap()].into(),
         mtu: 9000,
         key_epoch: 5,

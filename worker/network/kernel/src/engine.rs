@@ -187,6 +187,7 @@ impl Engine {
         self.read_notifications();
         // A new port is closed in the transaction that publishes it.
         self.host_rules.setting = plan.published_ports;
+        self.host_rules.origin = plan.published_ports_origin;
         self.host_rules.serves_domains = plan.serves_domains;
         let returned = &self.host_rules.adopted - &plan.adopted_ports;
         let had_adopted = !std::mem::replace(&mut self.host_rules.adopted, plan.adopted_ports).is_empty();

@@ -9,6 +9,7 @@
 mod accept;
 mod closed;
 mod comparison;
+mod default_policy;
 mod docker_user;
 mod domain_port;
 mod host_rules;

@@ -413,6 +413,8 @@ impl Engine {
 
     async fn apply(&mut self) {
         self.plan.published_ports = self.set.own.as_ref().map(|own| own.published_ports).unwrap_or_default();
+        self.plan.published_ports_origin =
+            self.set.own.as_ref().map_or_default(|own| own.published_ports_origin);
         self.plan.adopted_ports = self.set.own.iter().flat_map(|own| &own.adopted_ports).copied().collect();
         self.plan.serves_domains = https::is_needed(&self.set);
         let applied = self.kernel.apply(self.plan.clone()).await;

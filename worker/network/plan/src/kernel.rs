@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use swarm_types::cluster::adoption::AdoptedPort;
 use swarm_types::id::{NetworkId, TaskId};
-use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 
 use super::firewall::{Chain, Family, Table};
 
@@ -26,6 +26,8 @@ pub struct Plan {
     pub namespaces: BTreeMap<Place, Arc<Namespace>>,
     /// Rules of other programs on the host that hold for the ports which its tables lead to containers.
     pub published_ports: PublishedPorts,
+    /// Origin of that mode.
+    pub published_ports_origin: ModeOrigin,
     /// Published ports to which those rules apply as they did in Docker.
     pub adopted_ports: BTreeSet<AdoptedPort>,
     /// True if the node serves domains. Its sockets for them are behind the host's firewall like those of any program.

@@ -1,11 +1,11 @@
 //! Problems of ports and networks that nodes report.
 
 use swarm_proto::v1::NodeNetworkCheck;
-use swarm_types::network::published_ports::OPEN_PORTS;
+use swarm_types::network::published_ports::{ClosedPorts, EXPOSED_PORTS, OPEN_PORTS};
 use swarm_types::network::set::NetworkProblem;
 use swarm_types::node::Node;
 
-use super::super::open_port::REMEDY;
+use super::super::open_port::{CHOOSE_MODE, REMEDY};
 use super::{Cluster, Finding, NodeFacts, Summary, Verdict, count, on_nodes, wrong};
 
 /// Returns `text` if all nodes were checked.
@@ -14,6 +14,17 @@ pub(super) fn summary(cluster: &Cluster, text: &str) -> Summary {
     let is_checked =
         |facts: &NodeFacts| checks.get(facts.node.id.as_str()).is_some_and(|check| check.error.is_empty());
     on_nodes(cluster, is_checked, text.to_owned())
+}
+
+/// Returns the finding for a report about the effect of `--published-ports`; none for other problems.
+fn of_firewall_mode(node: &str, problem: &NetworkProblem) -> Option<Finding> {
+    let NetworkProblem { subject, text, .. } = problem;
+    let note = |finding| Finding { result: Verdict::Right, ..finding };
+    match subject.as_str() {
+        OPEN_PORTS => Some(note(wrong("ports", node, text.clone(), format!("to close them: {REMEDY}")))),
+        EXPOSED_PORTS => Some(wrong("ports", node, text.clone(), CHOOSE_MODE)),
+        _ => ClosedPorts::of(problem).map(|_| note(wrong("ports", node, format!("{subject}: {text}"), ""))),
+    }
 }
 
 /// Returns the problems of one check: `ports`, `domains`, or `networks` for all others. Their texts contain the remedy.
@@ -28,10 +39,8 @@ pub(super) fn problems(cluster: &Cluster, wanted: &'static str) -> Vec<Finding> 
     let mut found = Vec::new();
     for check in checks.values() {
         for problem in check.problems.iter().cloned().map(NetworkProblem::from) {
-            // The cluster's setting keeps them open, so the check does not fail.
-            if problem.subject == OPEN_PORTS {
-                let open = wrong("ports", &check.node_name, problem.text, format!("to close them: {REMEDY}"));
-                found.extend((wanted == "ports").then_some(Finding { result: Verdict::Right, ..open }));
+            if let Some(finding) = of_firewall_mode(&check.node_name, &problem) {
+                found.extend((wanted == "ports").then_some(finding));
                 continue;
             }
             let (is_port, text) = match problem.subject.strip_prefix("way to node ") {

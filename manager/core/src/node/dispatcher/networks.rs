@@ -337,6 +337,7 @@ impl Networks {
             certificates: self.certificates.clone(),
             data_port: cluster.spec.data_path_port,
             published_ports: cluster.spec.published_ports,
+            published_ports_origin: cluster.spec.port_mode_origin(),
             adopted_ports: cluster.spec.adoption.iter().flat_map(|one| &one.ports).copied().collect(),
             mtu: self.topology.mtu,
             key_epoch: cluster.key_epoch,

@@ -43,7 +43,9 @@ impl Engine {
 
     /// Adds the guard against routing to the plan, if the next pass or an earlier one turns forwarding on.
     pub(super) fn plan_forwarding(&mut self) {
-        if let (Some(netns), Some(plan)) = (self.namespaces.get(&Place::Host), self.plan.get_mut(&Place::Host)) {
+        if let (Some(netns), Some(plan)) =
+            (self.namespaces.get(&Place::Host), self.plan.get_mut(&Place::Host))
+        {
             self.forwarding.note(netns, &self.home, plan);
             self.forwarding.guard(plan);
         }

@@ -102,7 +102,7 @@ pub(crate) fn compare(
             let path = Path { chains, port, device, address };
             let (before, after) = match &in_docker {
                 Some(_) if is_ipv6 && port.mode == PublishMode::Ingress => continue,
-                Some(container) => (path.in_docker(container), path.here(task.as_ref(), rules.setting)),
+                Some(container) => (path.in_docker(container), path.here(task.as_ref(), rules)),
                 None => (Closed::default(), path.forwarded(&chains.user, task.as_ref(), port.target)),
             };
             for (opens, lost) in [(true, only_in(&before, &after)), (false, only_in(&after, &before))] {
@@ -190,8 +190,10 @@ impl Path<'_> {
     }
 
     /// `task`: none if a socket of the node relays the connection.
-    fn here(&self, task: Option<&Container>, setting: PublishedPorts) -> Closed {
-        let is_strict = task.is_none() || (self.address.is_ipv6() && self.port.published != 0);
+    fn here(&self, task: Option<&Container>, rules: &HostRules) -> Closed {
+        let is_adopted = self.port.published != 0;
+        let setting = if is_adopted { rules.setting.of_adopted(rules.origin) } else { rules.setting };
+        let is_strict = task.is_none() || (self.address.is_ipv6() && is_adopted);
         let mut all = match setting {
             PublishedPorts::Open if !is_strict => Closed::default(),
             _ => self.input(is_strict || setting == PublishedPorts::Strict),

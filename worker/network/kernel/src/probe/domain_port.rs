@@ -1,5 +1,5 @@
-//! Finds firewalls of the host that close the ports of domains. Unlike published ports, these are sockets of the host,
-//! so a default of deny closes them.
+//! Finds firewalls of the host that close the ports of domains. These are sockets of the host, so a default of deny closes
+//! them in every mode.
 
 use std::net::IpAddr;
 use std::slice;
@@ -8,10 +8,11 @@ use swarm_types::domain::{HTTP, HTTPS};
 use swarm_types::network::set::NetworkProblem;
 
 use super::closed::{Connection, closed};
+use super::default_policy::allow_command;
 use super::input_rule::{InputChain, input_chains};
 use super::packet::TCP;
 use super::port_table::Host;
-use super::{FIREWALLD, legacy_table, problem};
+use super::problem;
 use crate::nft::LowTables;
 use crate::nft::number::{NFPROTO_IPV4, NFPROTO_IPV6};
 
@@ -32,7 +33,7 @@ pub(super) fn problems(rules: &LowTables, host: &Host) -> Vec<NetworkProblem> {
                     input.name,
                     input.table,
                     ports.join(","),
-                    remedy(&input, family, &ports)
+                    allow_command(&input, family, "tcp", &ports)
                 )));
             }
         }
@@ -60,23 +61,4 @@ fn is_closed_by_default(input: &InputChain, port: u16, addresses: &[IpAddr], hos
         })
     };
     !addresses.is_empty() && host.devices.iter().flat_map(by).all(is_closed)
-}
-
-/// Returns the command that opens the ports, for the program that has written the chain.
-fn remedy(input: &InputChain, family: u8, ports: &[String]) -> String {
-    let list = ports.join(",");
-    let iptables = if family == NFPROTO_IPV4 { "iptables" } else { "ip6tables" };
-    let rule = format!("-I INPUT -p tcp -m multiport --dports {list} -j ACCEPT");
-    if input.chains.keys().any(|name| name.starts_with("ufw")) {
-        format!("ufw allow {list}/tcp")
-    } else if input.table.ends_with(FIREWALLD) {
-        let options: Vec<String> = ports.iter().map(|port| format!("--add-port={port}/tcp")).collect();
-        format!("firewall-cmd --permanent {}; firewall-cmd --reload", options.join(" "))
-    } else if input.table.ends_with(legacy_table::NAME) {
-        format!("{iptables}-legacy {rule}")
-    } else if input.name == "INPUT" && ["ip filter", "ip6 filter"].contains(&input.table.as_str()) {
-        format!("{iptables} {rule}")
-    } else {
-        format!("nft insert rule {} {} tcp dport '{{ {list} }}' accept", input.table, input.name)
-    }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use swarm_types::cluster::adoption::AdoptedPort;
-use swarm_types::network::published_ports::PublishedPorts;
+use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::network::rule_name::HOST_TABLE;
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::address::protocol_number;
@@ -22,7 +22,7 @@ use super::docker_user::Uncalled;
 use super::input_rule::is_input;
 use super::packet::Device;
 use super::port_table::{Host, Port, TABLE, decide};
-use super::{DEVICES, domain_port, forwarding, legacy_table, others, problem};
+use super::{DEVICES, default_policy, domain_port, forwarding, legacy_table, others, problem};
 use crate::namespace::enter;
 use crate::netns::{Netns, is_link_local};
 use crate::nft::LowTables;
@@ -35,6 +35,7 @@ const PAUSE_FACTOR: u32 = 200;
 #[derive(Debug, Default)]
 pub(crate) struct HostRules {
     pub(crate) setting: PublishedPorts,
+    pub(crate) origin: ModeOrigin,
     pub(crate) serves_domains: bool,
     pub(crate) adopted: BTreeSet<AdoptedPort>,
     /// True until the rules may have changed.
@@ -116,19 +117,22 @@ impl HostRules {
     fn refresh(&mut self, netns: &mut Netns, plan: &Namespace, poll: bool) -> io::Result<()> {
         let ports = if self.rules.is_empty() { BTreeSet::new() } else { ports(plan, &self.adopted) };
         let (setting, serves_domains) = (self.setting, self.serves_domains && !self.rules.is_empty());
+        let origin = self.origin;
         let is_same = |host: &Host| {
-            (host.setting, host.serves_domains, &host.ports) == (setting, serves_domains, &ports)
+            (host.setting, host.origin, host.serves_domains, &host.ports)
+                == (setting, origin, serves_domains, &ports)
         };
         if !poll && self.host.as_ref().is_some_and(is_same) {
             return Ok(());
         }
-        let mut host = Host { setting, ports, serves_domains, ..Host::default() };
+        let mut host = Host { setting, origin, ports, serves_domains, ..Host::default() };
         if host.has_ports() {
             add_devices(netns, &mut host)?;
         }
         if self.host.as_ref() != Some(&host) {
             let (tables, mut problems) = decide(&self.rules, &host);
             problems.extend(domain_port::problems(&self.rules, &host));
+            problems.extend(default_policy::problems(&self.rules, &host));
             if tables != self.tables {
                 let chains = tables.iter().flat_map(|table| table.chains.keys());
                 let ports: BTreeSet<&str> = chains.filter_map(|name| name.strip_prefix("p_")).collect();
@@ -205,9 +209,8 @@ fn ports(plan: &Namespace, adopted: &BTreeSet<AdoptedPort>) -> BTreeSet<Port> {
     all.retain(|port| !port.address.is_some_and(|address| address.is_loopback()));
     let adopted: BTreeSet<_> =
         adopted.iter().map(|one| (protocol_number(one.protocol), one.number)).collect();
-    let is_strict =
-        |port: &Port| port.family == Family::Ip6 && adopted.contains(&(port.protocol, port.number));
-    all.into_iter().map(|port| Port { is_strict: is_strict(&port), ..port }).collect()
+    let is_adopted = |port: &Port| adopted.contains(&(port.protocol, port.number));
+    all.into_iter().map(|port| Port { is_adopted: is_adopted(&port), ..port }).collect()
 }
 
 fn port_of_container(family: Family, rule: &Rule) -> Option<Port> {
@@ -230,5 +233,5 @@ fn port<'a>(family: Family, values: impl Iterator<Item = &'a Value>) -> Option<P
             _ => {}
         }
     }
-    Some(Port { family, protocol: protocol?, number: number?, address, is_strict: false })
+    Some(Port { family, protocol: protocol?, number: number?, address, is_adopted: false })
 }

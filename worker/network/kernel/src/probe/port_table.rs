@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarm_types::hash::fnv;
-use swarm_types::network::published_ports::{OPEN_PORTS, PublishedPorts};
+use swarm_types::network::endpoint::Protocol;
+use swarm_types::network::published_ports::{ModeOrigin, OPEN_PORTS, PublishedPorts};
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::firewall::{
     Chain, ChainKind, Compare, Family, Field, HookPoint, MapElements, Rule, Set, Statement, Table, Value,
@@ -35,17 +36,20 @@ pub(super) struct Port {
     pub(super) number: u16,
     /// None: all addresses of the host.
     pub(super) address: Option<IpAddr>,
-    /// True for an adopted port of IPv6. Docker served it by a socket, to which all rules of the host applied.
-    pub(super) is_strict: bool,
+    pub(super) is_adopted: bool,
 }
 
 impl Port {
-    fn protocol_name(&self) -> &'static str {
+    pub(super) fn transport(&self) -> Protocol {
         match self.protocol {
-            TCP => "tcp",
-            UDP => "udp",
-            _ => "sctp",
+            TCP => Protocol::Tcp,
+            UDP => Protocol::Udp,
+            _ => Protocol::Sctp,
         }
+    }
+
+    pub(super) fn protocol_name(&self) -> &'static str {
+        self.transport().as_str()
     }
 }
 
@@ -53,6 +57,7 @@ impl Port {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Host {
     pub(super) setting: PublishedPorts,
+    pub(super) origin: ModeOrigin,
     pub(super) ports: BTreeSet<Port>,
     pub(super) serves_domains: bool,
     pub(super) devices: Vec<Device>,
@@ -64,10 +69,20 @@ impl Host {
     pub(super) fn has_ports(&self) -> bool {
         self.serves_domains || !self.ports.is_empty()
     }
+
+    /// Returns the mode that applies to a port.
+    pub(super) fn mode(&self, port: &Port) -> PublishedPorts {
+        match (port.is_adopted, port.family) {
+            (false, _) => self.setting,
+            // Docker served it by a socket, to which all rules of the host applied.
+            (true, Family::Ip6) => PublishedPorts::Strict,
+            (true, _) => self.setting.of_adopted(self.origin),
+        }
+    }
 }
 
 /// Numbers and protocols of ports, by the chain or rule that concerns them.
-type PortsBy = BTreeMap<String, BTreeSet<(u16, &'static str)>>;
+pub(super) type PortsBy = BTreeMap<String, BTreeSet<(u16, &'static str)>>;
 
 /// Returns the tables that close ports, and the problems.
 pub(super) fn decide(rules: &LowTables, host: &Host) -> (Vec<Table>, Vec<NetworkProblem>) {
@@ -77,14 +92,14 @@ pub(super) fn decide(rules: &LowTables, host: &Host) -> (Vec<Table>, Vec<Network
         let mut by_protocol: BTreeMap<(u8, bool), Decisions> = BTreeMap::new();
         // In reverse, as a port on one address takes precedence over the same port on all.
         for port in host.ports.iter().rev().filter(|port| port.family == family) {
-            let decisions = by_protocol.entry((port.protocol, port.is_strict)).or_insert_with(|| Decisions {
-                inputs: input_chains(rules, lower::family(family), port.protocol),
-                with_defaults: host.setting == PublishedPorts::Strict || port.is_strict,
-                by_rules: BTreeMap::new(),
-            });
+            let mode = host.mode(port);
+            let with_defaults = mode == PublishedPorts::Strict;
+            let new =
+                || Decisions::new(input_chains(rules, lower::family(family), port.protocol), with_defaults);
+            let decisions = by_protocol.entry((port.protocol, with_defaults)).or_insert_with(new);
             let cases = decisions.cases(port, host);
             let name = (port.number, port.protocol_name());
-            let is_applied = host.setting != PublishedPorts::Open || port.is_strict;
+            let is_applied = mode != PublishedPorts::Open;
             for Case { closed, .. } in &cases {
                 let (ports, places) =
                     if is_applied { (&mut unknown, &closed.unknown) } else { (&mut closing, &closed.chains) };
@@ -113,7 +128,7 @@ pub(super) fn decide(rules: &LowTables, host: &Host) -> (Vec<Table>, Vec<Network
     (tables, problems.collect())
 }
 
-fn lists(by_place: &PortsBy) -> Vec<(&str, String)> {
+pub(super) fn lists(by_place: &PortsBy) -> Vec<(&str, String)> {
     let mut all = Vec::new();
     for (place, ports) in by_place {
         let names: Vec<String> =
@@ -130,15 +145,19 @@ struct Case<'a> {
 }
 
 /// Decisions for one family and protocol.
-struct Decisions {
-    inputs: Vec<InputChain>,
+pub(super) struct Decisions {
+    pub(super) inputs: Vec<InputChain>,
     with_defaults: bool,
     /// Results by the rules whose conditions a connection meets: most ports and devices meet the same.
     by_rules: BTreeMap<Vec<bool>, Arc<Closed>>,
 }
 
 impl Decisions {
-    fn of(&mut self, connection: Connection<'_>) -> Arc<Closed> {
+    pub(super) fn new(inputs: Vec<InputChain>, with_defaults: bool) -> Self {
+        Self { inputs, with_defaults, by_rules: BTreeMap::new() }
+    }
+
+    pub(super) fn of(&mut self, connection: Connection<'_>) -> Arc<Closed> {
         let rules = self.inputs.iter().flat_map(|input| input.chains.values().flatten());
         let met: Vec<bool> = rules.map(|rule| connection.meets(rule)).collect();
         let new = || Arc::new(closed(&self.inputs, connection, self.with_defaults));

@@ -6,7 +6,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
+use swarm_types::cluster::adoption::AdoptedPort;
+use swarm_types::network::endpoint::Protocol;
 use swarm_types::network::published_ports::PublishedPorts::{self, Firewall, Open, Strict};
+use swarm_types::network::published_ports::{ClosedPorts, ModeOrigin};
+use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::firewall::{ChainKind, Family, Field, HookPoint, Statement, Value, Verdict};
 use swarm_worker_network_plan::kernel::{Namespace, Place, Plan};
 
@@ -98,11 +102,17 @@ impl Lab {
         all.join(" ")
     }
 
-    /// Applies the plan with a new driver, which reads the rules at once. Returns the texts of the problems.
-    async fn apply(&self, plan: Plan) -> String {
+    /// Applies the plan with a new driver, which reads the rules at once. Returns the notes on closed ports, and the problems.
+    async fn reports(&self, plan: Plan) -> (Vec<NetworkProblem>, Vec<NetworkProblem>) {
         let kernel = self.host.kernel();
         let problems = kernel.apply(plan).await.unwrap().problems;
         assert_eq!(kernel.check(None).await.unwrap(), []);
+        problems.into_iter().partition(|problem| ClosedPorts::of(problem).is_some())
+    }
+
+    /// Applies the plan, and returns the texts of the problems.
+    async fn apply(&self, plan: Plan) -> String {
+        let (_, problems) = self.reports(plan).await;
         problems.into_iter().map(|problem| problem.text).collect::<Vec<_>>().join("\n")
     }
 
@@ -305,4 +315,45 @@ async fn the_port_of_a_container_closes_too() {
     };
     assert_eq!(lab.apply(Plan { published_ports: Firewall, ..plan(vec![(Place::Host, host)]) }).await, "");
     assert_eq!(lab.closed(), "a80 b80");
+}
+
+/// Returns a plan whose mode no user has set, with 445 as an adopted port.
+fn by_default(mode: PublishedPorts) -> Plan {
+    let adopted_ports = [AdoptedPort { number: 445, protocol: Protocol::Tcp }].into();
+    Plan { published_ports_origin: ModeOrigin::Default, adopted_ports, ..services(mode) }
+}
+
+#[tokio::test]
+async fn a_port_that_the_default_policy_closes_is_reported_with_the_rule_that_opens_it() {
+    let lab = Lab::new();
+    lab.run(&nft("policy drop; tcp dport 80 accept; meta nfproto ipv6 tcp dport 445 accept"));
+    let (notes, problems) = lab.reports(by_default(Strict)).await;
+    assert_eq!((lab.closed().as_str(), problems), ("a5432 b5432 c5432", Vec::new()));
+    let [note] = notes.as_slice() else { panic!("{notes:?}") };
+    assert_eq!(note.subject, "closed port 5432/tcp");
+    lab.run(note.text.split_once("run: ").unwrap().1);
+    assert_eq!(lab.reports(by_default(Strict)).await, (Vec::new(), Vec::new()));
+    assert_eq!(lab.closed(), "");
+
+    lab.reports(Plan { published_ports_origin: ModeOrigin::User, ..by_default(Strict) }).await;
+    assert_eq!(lab.closed(), "a445 b445", "a mode that the user has set applies to adopted ports");
+    lab.flush();
+    lab.run("iptables-nft-restore tests/published_ports/ufw.v4");
+    let (notes, _) = lab.reports(services(Strict)).await;
+    assert!(notes.iter().any(|note| note.text.ends_with("run: ufw allow 445/tcp")), "{notes:?}");
+}
+
+#[tokio::test]
+async fn a_port_that_is_open_against_the_default_policy_is_a_problem_unless_it_is_wanted() {
+    let lab = Lab::new();
+    lab.run(&nft("policy drop; tcp dport 80 accept; ip saddr 10.0.0.0/8 tcp dport 5432 accept"));
+    let exposed = "clients reach 5432/tcp although chain i of table inet fw denies them by default";
+    for mode in [Open, Firewall] {
+        assert_eq!(lab.apply(by_default(mode)).await, exposed);
+        assert_eq!(lab.closed(), "c445", "{mode:?}");
+        assert_eq!(lab.apply(services(mode)).await, "", "the user has set {mode:?}");
+    }
+    lab.run("nft add rule inet fw i tcp dport 5432 drop");
+    assert_eq!(lab.apply(by_default(Firewall)).await, "");
+    assert!(lab.apply(by_default(Open)).await.contains(exposed), "`open` ignores that rule too");
 }
