@@ -49,7 +49,7 @@ pub(crate) fn ports(service: &Service) -> Result<Ports, String> {
         let published = port.published.filter(|numbers| numbers.first > 0);
         let published = published.map(|numbers| numbers.to_string()).unwrap_or_default();
         let target = format!("{}/{}", port.target, port.protocol.unwrap_or_default().as_str());
-        let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
+        let ip = port.address().map(|ip| ip.to_string()).unwrap_or_default();
         ports.exposed.push(target.clone());
         ports.published.push((target, Binding { host_ip: ip, host_port: published }));
     }

@@ -270,6 +270,7 @@ pub static TABLE: &[Row] = &[
     setting(7, "SsoProvider.trust_email"),
     // 0.7.0. Without this, `strict` applies to adopted ports too, and `check` asks for a mode again.
     harmless(8, "ClusterSpec.published_ports_chosen"),
+    value(8, "Port.host_ip", is_on_one_ip_version),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {
@@ -289,6 +290,10 @@ fn has_own_follower_entries(spec: &[u8]) -> bool {
 /// Zero is a choice.
 fn has_max_delay(policy: &[u8]) -> bool {
     read::<v1::RestartPolicy>(policy).max_delay_ms.is_some()
+}
+
+fn is_on_one_ip_version(port: &[u8]) -> bool {
+    read::<v1::Port>(port).host_ip.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
 fn closes_ports(spec: &[u8]) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use swarm_types::network::endpoint::{self, Protocol, PublishMode};
 use swarm_types::text::port::{self, PortError};
@@ -29,7 +29,7 @@ object! {
         /// Nodes on which the port is open; default: all.
         mode: Option<PublishMode> = Used("");
         /// Address of the nodes on which the port is open; default: all addresses.
-        host_ip: Option<IpAddr> = Used("");
+        host_ip: Option<HostIp> = Used("");
         /// Application protocol, such as `http`.
         app_protocol: Option<String> = Ignored("nothing in a cluster depends on it");
     }
@@ -107,6 +107,11 @@ impl Port {
         self.extensions.node(Extension::From).is_some()
     }
 
+    /// Returns the address on which the port is open; none: all addresses.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.host_ip.and_then(|ip| ip.0)
+    }
+
     /// Returns the port for the service's spec.
     pub(crate) fn spec(&self) -> endpoint::Port {
         endpoint::Port {
@@ -114,7 +119,7 @@ impl Port {
             target: self.target,
             published: self.published.map_or(0, |published| published.first),
             mode: self.mode.unwrap_or_default(),
-            host_ip: self.host_ip.filter(|ip| !ip.is_unspecified()),
+            host_ip: self.address(),
             is_restricted: false,
         }
     }
@@ -143,18 +148,18 @@ impl Value for PublishMode {
     }
 }
 
-/// Address of a published port. No text stands for all addresses, like `0.0.0.0`.
-impl Value for IpAddr {
+/// Address of a published port; none for an empty text, which stands for all addresses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HostIp(Option<IpAddr>);
+
+impl Value for HostIp {
     fn read(node: &Node, context: &mut Context<'_>) -> Option<Self> {
-        let address = |text: &str| port::address(text).ok().map(|ip| ip.unwrap_or(ALL));
-        parse(node, context, "an IP address of a node", address)
+        parse(node, context, "an IP address of a node", |text| port::address(text).ok().map(HostIp))
     }
     fn write(&self) -> Option<Node> {
-        (!self.is_unspecified()).then(|| Node::text(Default::default(), self.to_string()))
+        self.0.map(|ip| Node::text(Position::default(), ip.to_string()))
     }
 }
-
-const ALL: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// Returns the long forms of a short form, one for each port in the container.
 fn short(text: &str, node: &Node) -> Result<Vec<Node>, String> {

@@ -79,7 +79,7 @@ pub struct Port {
     pub published: u16,
     /// Nodes on which the port is open: all, or those of the tasks.
     pub mode: PublishMode,
-    /// Address of the nodes on which the port is open; none: all addresses.
+    /// Address of the nodes on which the port is open; none: all addresses; `0.0.0.0` or `::`: all of IPv4 or IPv6.
     pub host_ip: Option<IpAddr>,
     /// True if only some clients may connect: see [`crate::network::port_source`]. Managers overwrite the value in requests.
     pub is_restricted: bool,
@@ -89,8 +89,19 @@ impl Port {
     /// True if both cannot be open on one node: same protocol and number on overlapping addresses, whatever the mode
     /// (Docker Swarm's rule).
     pub fn collides_with(&self, other: &Port) -> bool {
-        let addrs = self.host_ip.is_none() || other.host_ip.is_none() || self.host_ip == other.host_ip;
+        let addrs = self.host_ip.is_none_or(|own| other.is_open_at(own))
+            || other.host_ip.is_none_or(|theirs| self.is_open_at(theirs));
         self.published != 0 && (self.published, self.protocol) == (other.published, other.protocol) && addrs
+    }
+
+    /// True if the port is open at this address of a node.
+    pub fn is_open_at(&self, addr: IpAddr) -> bool {
+        self.host_ip.is_none_or(|own| own == addr || own.is_unspecified() && own.is_ipv4() == addr.is_ipv4())
+    }
+
+    /// Returns the address on which the port is open, if there is only one.
+    pub fn single_addr(&self) -> Option<IpAddr> {
+        self.host_ip.filter(|ip| !ip.is_unspecified())
     }
 
     /// True if two services cannot publish both: the ports collide, and at least one of them is open on every node.

@@ -11,17 +11,11 @@ pub const HOST_TABLE: &str = "sw_host";
 /// Table of a network, in the namespace that each of its nodes has for it.
 pub const NETWORK_TABLE: &str = "sw_net";
 
-/// Loopback address for ports that are published only on `[::1]`: a proxy on `[::1]` connects to this address, which
-/// nothing else uses, and the IPv4 rules forward from there.
-pub const INWARD: Ipv4Addr = Ipv4Addr::new(127, 6, 0, 1);
-
-/// Returns the only destination address that the rules for a published port match; none: all. In `host_ip`, `0.0.0.0`
-/// means all of IPv4, `::` all of IPv6.
-pub fn led_from(host_ip: Option<IpAddr>) -> Option<IpAddr> {
-    match host_ip {
-        Some(IpAddr::V6(Ipv6Addr::LOCALHOST)) => Some(INWARD.into()),
-        other => other.filter(|addr| !addr.is_unspecified()),
-    }
+/// Returns the loopback address for ports that are published on an IPv6 address. Where no IPv6 rule can forward them, a relay
+/// connects to this address, which nothing else uses, and the IPv4 rules forward from there.
+pub fn inward(host_ip: Ipv6Addr) -> Ipv4Addr {
+    let [.., high, low] = fnv(&host_ip.octets()).to_be_bytes();
+    if host_ip.is_loopback() { Ipv4Addr::new(127, 6, 0, 1) } else { Ipv4Addr::new(127, 7, high, low) }
 }
 
 /// Returns the chain of a service's virtual address.
@@ -33,8 +27,9 @@ pub fn service_chain(service: ServiceId) -> String {
 /// or a hash of it, in the name.
 pub fn port_chain(protocol: Protocol, port: u16, host_ip: Option<IpAddr>) -> String {
     let name = format!("p_{}_{port}", protocol.as_str());
-    match led_from(host_ip) {
-        None => name,
+    match host_ip {
+        None | Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => name,
+        Some(IpAddr::V6(addr @ Ipv6Addr::LOCALHOST)) => format!("{name}_{:08x}", u32::from(inward(addr))),
         Some(IpAddr::V4(addr)) => format!("{name}_{:08x}", u32::from(addr)),
         Some(IpAddr::V6(addr)) => format!("{name}_{:016x}", fnv(&addr.octets())),
     }
@@ -51,6 +46,7 @@ mod tests {
         assert!(chain.len() <= 31, "{chain}");
         assert_eq!(port_chain(Protocol::Udp, 53, Some("10.0.0.1".parse().unwrap())), "p_udp_53_0a000001");
         assert_eq!(port_chain(Protocol::Tcp, 80, Some("::1".parse().unwrap())), "p_tcp_80_7f060001");
-        assert_eq!(port_chain(Protocol::Tcp, 80, Some("::".parse().unwrap())), "p_tcp_80");
+        let [v4, v6] = ["0.0.0.0", "::"].map(|all| port_chain(Protocol::Tcp, 80, Some(all.parse().unwrap())));
+        assert!(v4 == "p_tcp_80" && v6 != v4, "two services may have them: {v4}, {v6}");
     }
 }

@@ -90,8 +90,8 @@ pub fn range(text: &str) -> Option<RangeInclusive<u16>> {
     (first <= last).then_some(first..=last)
 }
 
-/// Parses the address of a published port, also in brackets. Returns `None` for no text and for `0.0.0.0` and `::`: all
-/// addresses.
+/// Parses the address of a published port, also in brackets. Returns `None` for no text: all addresses. As in Docker,
+/// `0.0.0.0` stands for those of IPv4, and `::` for those of IPv6.
 ///
 /// # Errors
 /// The text is not an IP address.
@@ -101,8 +101,7 @@ pub fn address(text: &str) -> Result<Option<IpAddr>, PortError> {
         return Ok(None);
     }
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    let ip: IpAddr = bare.parse().map_err(|_| PortError::Address(text.to_owned()))?;
-    Ok(Some(ip).filter(|ip| !ip.is_unspecified()))
+    bare.parse().map(Some).map_err(|_| PortError::Address(text.to_owned()))
 }
 
 /// Parses `tcp`, `udp` or `sctp` in any case. No text stands for TCP.

@@ -36,7 +36,6 @@ fn one(port: &Port) -> Result<(), Invalid> {
         return invalid("publish", "a target port from 1 to 65535 is required");
     }
     match port.host_ip {
-        Some(ip) if ip.is_unspecified() => invalid("publish", format!("{ip} is a wildcard address: omit it")),
         Some(ip) if ip.is_multicast() || ip == IpAddr::from([255; 4]) => {
             invalid("publish", format!("{ip} is not a host address"))
         }

@@ -263,7 +263,8 @@ pub fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
                     port.published
                 )
             }));
-        } else if let Some(ip) = port.host_ip.filter(|ip| !view.nodes().any(|node| node.has_addr(*ip))) {
+        } else if let Some(ip) = port.single_addr().filter(|ip| !view.nodes().any(|node| node.has_addr(*ip)))
+        {
             warnings
                 .push(format!("no node has the address {ip}, on which port {} is published", port.published));
         }

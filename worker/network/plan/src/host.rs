@@ -28,6 +28,7 @@ use super::forwarding;
 use super::ingress::{self, ESTABLISHED, INVALID, RELATED};
 use super::kernel::{Link, LinkKind, Namespace, Place, Route, RouteTarget};
 use super::port::{Held, Ports};
+use super::relay;
 use super::sandbox::{DNAT, DSTNAT, FILTER, LOCAL, RAW, SRCNAT, Sandbox};
 use super::underlay::Underlay;
 
@@ -347,10 +348,13 @@ fn leave(version: Version, entry: IpAddr) -> Vec<Rule> {
         Version::V6 => (address::host_net(Ipv6Addr::LOCALHOST.into()), "::1"),
     };
     let local = Statement::is(version.saddr(), local);
-    vec![
+    let mut rules =
+        Vec::from_iter((version == Version::V4).then(|| relay::public_source(out(Compare::Is), entry)));
+    rules.extend([
         Rule::new([out(Compare::Is), local, Statement::Snat(entry)]).comment(format!("{who} calls a port")),
         Rule::new([from, out(Compare::IsNot), Statement::Masquerade]).comment("the way out"),
-    ]
+    ]);
+    rules
 }
 
 /// Returns the route for replies to `::1`, which arrive by the ingress device. The kernel accepts them only from a

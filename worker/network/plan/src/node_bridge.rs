@@ -31,6 +31,7 @@ use super::kernel::{Link, LinkKind, Mac, Namespace, Place, Plan, Route, RouteTar
 use super::node_network::{device_name, is_on, mtu, way_out};
 use super::planner::LocalTask;
 use super::port::PortKey;
+use super::relay;
 use super::sandbox::{DNAT, DSTNAT, FILTER, LOCAL, RAW, SRCNAT};
 use super::task;
 use super::underlay::Facts;
@@ -300,13 +301,9 @@ fn to_tasks(version: Version) -> Vec<Rule> {
 fn ports(endpoint: &Endpoint<'_>) -> Vec<Rule> {
     let rule = |port: &Port| {
         let key = PortKey::of(port)?;
-        let at = match key.host_ip {
+        let at = match key.only(Version::V4) {
             None => Statement::is(Field::FibDestinationType, LOCAL),
-            Some(IpAddr::V4(host)) if host.is_unspecified() => {
-                Statement::is(Field::FibDestinationType, LOCAL)
-            }
-            Some(host @ IpAddr::V4(_)) => Statement::is(Field::IpDaddr, host),
-            Some(IpAddr::V6(_)) => return None,
+            Some(host) => Statement::is(Field::IpDaddr, host),
         };
         let targets = vec![(endpoint.addr, Some(port.target), 1)];
         let rule = Rule::new([
@@ -373,6 +370,7 @@ fn leave(network: &Network, version: Version, net: IpNet, gateway: IpAddr, local
         let local = Statement::is(Field::IpSaddr, loopback());
         let led = Statement::is(Field::CtStatus, DNAT);
         rules = vec![
+            relay::public_source(inward.clone(), gateway),
             Rule::new([local, inward.clone(), Statement::Snat(gateway)]).comment("127.0.0.1 calls a port"),
             Rule::new([ours.clone(), inward, led, Statement::Masquerade])
                 .comment("a container calls a port of its host"),

@@ -80,17 +80,20 @@ impl PortKey {
         (published != 0).then_some(Self { protocol, port: published, host_ip })
     }
 
-    /// True if the port is open for clients of this IP version.
+    /// True if the port has rules for this IP version. Those of IPv4 serve the relay of a port on an IPv6 address.
     pub(crate) fn has(&self, version: Version) -> bool {
-        match self.only() {
-            Some(addr) => Version::of(addr) == version,
-            None => self.host_ip.is_none_or(|addr| Version::of(addr) == version),
+        match (self.host_ip, version) {
+            (None, _) | (Some(_), Version::V4) => true,
+            (Some(addr), Version::V6) => addr.is_ipv6() && !addr.is_loopback(),
         }
     }
 
-    /// Returns the only address whose packets rules forward; none: all addresses.
-    pub(crate) fn only(&self) -> Option<IpAddr> {
-        rule_name::led_from(self.host_ip)
+    /// Returns the only address whose packets the rules of an IP version forward; none: all addresses.
+    pub(crate) fn only(&self, version: Version) -> Option<IpAddr> {
+        match (self.host_ip?, version) {
+            (IpAddr::V6(addr), Version::V4) => Some(rule_name::inward(addr).into()),
+            (addr, Version::V4 | Version::V6) => Some(addr).filter(|addr| !addr.is_unspecified()),
+        }
     }
 
     /// True if rules forward packets of this IP version to tasks. `ingress`: subnets and gateways of the ingress
@@ -104,16 +107,16 @@ impl PortKey {
     pub fn inward(&self) -> Option<Ipv4Addr> {
         match (self.protocol, self.host_ip) {
             (Protocol::Sctp, _) | (_, Some(IpAddr::V4(_))) => None,
-            (_, Some(IpAddr::V6(Ipv6Addr::LOCALHOST))) => Some(rule_name::INWARD),
-            (_, None | Some(IpAddr::V6(_))) => Some(Ipv4Addr::LOCALHOST),
+            (_, Some(IpAddr::V6(addr))) => Some(rule_name::inward(addr)),
+            (_, None) => Some(Ipv4Addr::LOCALHOST),
         }
     }
 
     /// Returns the path of connections of this IP version.
     pub fn arrival(&self, version: Version, ingress: &[(IpNet, IpAddr)]) -> Arrival {
-        let is_led_from = |addr: Ipv4Addr| self.only().is_none_or(|only| only == addr);
-        let is_carried = || version == Version::V6 && self.inward().is_some_and(is_led_from);
+        let is_carried = || version == Version::V6 && self.inward().is_some();
         match self.is_led(version, ingress) {
+            _ if self.host_ip.is_some_and(|addr| Version::of(addr) != version) => Arrival::Refused,
             true => Arrival::Led,
             false if is_carried() && self.is_led(Version::V4, ingress) => Arrival::Carried,
             false => Arrival::Refused,
@@ -128,8 +131,9 @@ impl PortKey {
 
     /// True if both would be the same entry of a map: for IPv4, 0.0.0.0 is the same as "all addresses".
     fn clashes(&self, other: &Self) -> bool {
-        let both = |version: &Version| self.has(*version) && other.has(*version);
-        self.only() == other.only() && Version::BOTH.iter().any(both)
+        let is_same =
+            |version| self.has(version) && other.has(version) && self.only(version) == other.only(version);
+        Version::BOTH.into_iter().any(is_same)
     }
 
     /// Returns the name of the port's chain.
@@ -260,7 +264,7 @@ impl Ports {
             if claim.holder.mode == PublishMode::Ingress && !others.is_empty() {
                 let kept = kept.get(&(key.protocol, key.port)).into_iter().flatten();
                 let kept: BTreeSet<_> = kept.filter(|addr| others.contains(addr)).collect();
-                match key.only() {
+                match key.only(version) {
                     None => {
                         all.far.insert(port.to_vec(), goto.clone());
                         all.far_only.extend(kept.iter().map(|addr| (at(**addr), Verdict::Accept)));
@@ -276,8 +280,8 @@ impl Ports {
             let rivals =
                 || ground.facts.listeners.iter().filter(|l| (l.protocol, l.port) == (key.protocol, key.port));
             let rivals = || rivals().map(|rival| rival.addr).filter(|addr| Version::of(*addr) == version);
-            if !rivals().any(|addr| addr.is_unspecified() || key.only() == Some(addr)) {
-                let first = match key.only() {
+            if !rivals().any(|addr| addr.is_unspecified() || key.only(version) == Some(addr)) {
+                let first = match key.only(version) {
                     None => {
                         all.only.extend(rivals().map(|addr| (at(addr), Verdict::Accept)));
                         all.verdicts.insert(port.to_vec(), goto)
@@ -373,8 +377,9 @@ mod tests {
             (Protocol::Tcp, None, Arrival::Led, Arrival::Carried),
             (Protocol::Sctp, None, Arrival::Led, Arrival::Refused),
             (Protocol::Udp, Some("::1"), Arrival::Carried, Arrival::Carried),
-            (Protocol::Tcp, Some("2001:db8::1"), Arrival::Led, Arrival::Refused),
-            (Protocol::Tcp, Some("::"), Arrival::Led, Arrival::Refused),
+            (Protocol::Tcp, Some("2001:db8::1"), Arrival::Led, Arrival::Carried),
+            (Protocol::Tcp, Some("::"), Arrival::Led, Arrival::Carried),
+            (Protocol::Tcp, Some("0.0.0.0"), Arrival::Refused, Arrival::Refused),
             (Protocol::Tcp, Some("127.0.0.1"), Arrival::Refused, Arrival::Refused),
         ] {
             let key = key(protocol, on);

@@ -84,10 +84,10 @@ fn add_own_maps(table: &mut Table, version: Version, checks: &BTreeMap<PortKey, 
             ground.facts.listeners.iter().filter(|l| (l.protocol, l.port) == (key.protocol, key.port));
         let kept: Vec<IpAddr> =
             programs.map(|l| l.addr).filter(|addr| Version::of(*addr) == version).collect();
-        if kept.iter().any(|addr| addr.is_unspecified() || key.only() == Some(*addr)) {
+        if kept.iter().any(|addr| addr.is_unspecified() || key.only(version) == Some(*addr)) {
             continue;
         }
-        if let Some(addr) = key.only() {
+        if let Some(addr) = key.only(version) {
             only.insert(at(addr), check.clone());
         } else {
             only.extend(kept.iter().map(|addr| (at(*addr), Verdict::Accept)));

@@ -4,12 +4,12 @@
 //! a rule in the task's namespace redirects clients there. The program can thus still bind its own port for IPv6.
 //!
 //! Reads:   the ports of a task, and the listening sockets in its namespace.
-//! Writes:  a table in the task's namespace.
+//! Writes:  a table in the task's namespace; the rule for the source address of relayed clients.
 //! Never:   relays a port on which the program listens for IPv6.
 //! Start:   [`Target::all`], [`extend`].
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use swarm_types::id::TaskId;
@@ -20,6 +20,22 @@ use super::firewall::{Chain, ChainKind, Choice, Chooser, Field, HookPoint, Rule,
 use super::kernel::{Place, Plan};
 use super::port::PortKey;
 use super::sandbox::DSTNAT;
+
+/// Address from which the host's relays connect for clients from outside.
+pub const FOR_OUTSIDERS: Ipv4Addr = Ipv4Addr::new(127, 6, 0, 2);
+
+/// Returns the rule that gives these clients a source that no program takes for a private one. 192.88.99.0/24 is withdrawn
+/// (RFC 7526), so it hides no host, and unlike other reserved ranges it is in no common list of private addresses. `own`, the
+/// host's address on the network, keeps the connections of several nodes apart.
+pub(crate) fn public_source(to_network: Statement, own: IpAddr) -> Rule {
+    let last = match own {
+        IpAddr::V4(addr) => addr.octets()[3],
+        IpAddr::V6(addr) => addr.octets()[15],
+    };
+    let from_relay = Statement::is(Field::IpSaddr, IpAddr::from(FOR_OUTSIDERS));
+    Rule::new([to_network, from_relay, Statement::Snat([192, 88, 99, last].into())])
+        .comment("a relayed IPv6 client")
+}
 
 /// Port of a task that IPv6 clients connect to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -105,7 +105,7 @@ impl PortPath {
                 opened(task, number, protocol).is_some() && entry.is_none_or(|entry| task.node == entry)
             });
         }
-        let open = |node: &&Node| port.host_ip.is_none_or(|ip| node.serves_addr(ip));
+        let open = |node: &&Node| port.single_addr().is_none_or(|ip| node.serves_addr(ip));
         let is_entry = |node: &&Node| match port.mode {
             _ if entry.is_some() => entry == Some(node.id),
             PublishMode::Ingress => true,
@@ -267,7 +267,7 @@ impl World<'_> {
     fn enter(&self, node: &Node, port: &Port) -> Entry {
         Entry {
             node: node.display_name().to_owned(),
-            addr: port.host_ip.map_or_else(|| node.status.addr.clone(), |ip| ip.to_string()),
+            addr: port.single_addr().map_or_else(|| node.status.addr.clone(), |ip| ip.to_string()),
             own: node.entry.clone(),
             outside: [("IPv4", Version::V4), ("IPv6", Version::V6)]
                 .into_iter()

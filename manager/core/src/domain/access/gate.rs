@@ -44,7 +44,9 @@ impl Gate {
     pub(super) fn of_port(sources: &PortSources, port: &Port) -> Gate {
         let loopback = port.host_ip.filter(IpAddr::is_loopback).map(|addr| vec![IpNet::from(addr)]);
         let sources = loopback.or_else(|| sources.admitted(port, &[*port]).map(<[IpNet]>::to_vec));
-        Gate { sources, ..Gate::default() }
+        let one_version =
+            port.host_ip.filter(IpAddr::is_unspecified).map(|all| vec![IpNet::new_assert(all, 0)]);
+        Gate { sources: sources.or(one_version), ..Gate::default() }
     }
 
     /// `domain` has the rules of its middlewares.

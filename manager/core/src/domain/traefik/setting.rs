@@ -148,7 +148,7 @@ fn open_port(spec: &ServiceSpec, address: &str) -> Option<u16> {
         return Some(port);
     }
     let mut published = ports.iter().filter(|p| p.protocol == Protocol::Tcp && p.target == port);
-    published.find(|port| port.host_ip.is_none()).map(|port| port.published)
+    published.find(|port| port.single_addr().is_none()).map(|port| port.published)
 }
 
 /// Returns the name of the entry point that a setting belongs to, and its option.

@@ -45,6 +45,8 @@ impl Engine {
         targets: BTreeSet<Target>,
         listeners: &BTreeSet<Listener>,
     ) -> bool {
+        let subnets = self.set.ingress().into_iter().flat_map(|entry| &entry.network.subnets);
+        let ingress = subnets.map(|(net, _)| *net).find(|net| net.addr().is_ipv6());
         let relays = self.relays.entry(task).or_default();
         let before: Vec<Target> = relays.keys().copied().collect();
         relays.retain(|target, _| !target.is_native(listeners));
@@ -52,9 +54,11 @@ impl Engine {
             if relays.contains_key(&target) || relays.len() >= MOST {
                 continue;
             }
+            let inward =
+                proxy::Inward { addr: target.v4, insiders: ingress.unwrap_or(target.v6.ip().into()) };
             let bound = self.kernel.enter(Place::Task(task), move || bind(target)).await;
             match bound.map_err(io::Error::other).and_then(|bound| bound) {
-                Ok((socket, port)) => drop(relays.insert(target, Relay::start(socket, port, target))),
+                Ok((socket, port)) => drop(relays.insert(target, Relay::start(socket, port, inward))),
                 // The task may be about to end. Otherwise its next check tries again.
                 Err(e) => debug!(task.id = %task, error = chain(&e), "cannot start the IPv6 relay"),
             }
@@ -72,11 +76,11 @@ impl Engine {
 }
 
 impl Relay {
-    fn start(socket: Socket, port: u16, target: Target) -> Self {
+    fn start(socket: Socket, port: u16, inward: proxy::Inward) -> Self {
         let mut running = JoinSet::new();
         match socket {
-            Socket::Tcp(listener) => running.spawn(proxy::tcp(listener, target.v4)),
-            Socket::Udp(socket) => running.spawn(proxy::udp(socket, target.v4)),
+            Socket::Tcp(listener) => running.spawn(proxy::tcp(listener, inward)),
+            Socket::Udp(socket) => running.spawn(proxy::udp(socket, inward)),
         };
         Self { port, _running: running }
     }

@@ -33,7 +33,7 @@ pub(super) struct Bound {
     tcp: Option<OwnedFd>,
     udp: Option<OwnedFd>,
     /// Address to which the traffic of `tcp` and `udp` is forwarded.
-    inward: Option<SocketAddr>,
+    inward: Option<proxy::Inward>,
 }
 
 impl Bound {
@@ -58,7 +58,8 @@ pub(super) fn bind_all(key: &PortKey) -> io::Result<Bound> {
         Some(IpAddr::V6(addr)) => Some(addr),
         None | Some(IpAddr::V4(_)) => None,
     };
-    let inward = key.inward().map(|addr| (addr, key.port).into());
+    let insiders = IpAddr::from(Ipv6Addr::LOCALHOST).into();
+    let inward = key.inward().map(|addr| proxy::Inward { addr: (addr, key.port).into(), insiders });
     let mut bound = Bound { inward, ..Bound::default() };
     let at = |addr: Ipv6Addr| SocketAddr::from((addr, key.port));
     match key.protocol {

@@ -50,7 +50,7 @@ fn ipv6_clients_reach_a_program_that_listens_on_ipv4() {
             }
         };
         let (mut served, from) = program.accept().await.unwrap();
-        assert_eq!(from, SocketAddr::new([10, 255, 0, 2].into(), from.port()));
+        assert_eq!(from, SocketAddr::new([192, 88, 99, 2].into(), from.port()));
         served.write_u8(7).await.unwrap();
         assert_eq!(client.read_u8().await.unwrap(), 7);
         assert_eq!(plane.check(None).await.unwrap(), []);
