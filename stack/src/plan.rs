@@ -160,12 +160,13 @@ pub fn is_of(labels: &Labels, stack: &str) -> bool {
 /// the files.
 ///
 /// # Errors
-/// External objects of the stack do not exist. All of them are listed.
+/// External objects of the stack do not exist, or an existing network lacks a protection. All of them are listed.
 pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, Vec<String>> {
-    let missing: Vec<String> =
-        stack.external.iter().filter_map(|one| external::missing(one, &stack.name, cluster)).collect();
-    if !missing.is_empty() {
-        return Err(missing);
+    let missing = stack.external.iter().filter_map(|one| external::missing(one, &stack.name, cluster));
+    let unprotected = stack.networks.iter().filter_map(|spec| unprotected_network(spec, cluster));
+    let refusals: Vec<String> = missing.chain(unprotected).collect();
+    if !refusals.is_empty() {
+        return Err(refusals);
     }
     let mut plan = Plan { notes: external::new_volumes(&stack.external, cluster), ..Plan::default() };
     for spec in &stack.networks {
@@ -200,6 +201,23 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         prune::objects(stack, cluster, &mut plan);
     }
     Ok(plan)
+}
+
+/// Returns the refusal of a protection that an existing network lacks.
+fn unprotected_network(new: &NetworkSpec, cluster: &Cluster) -> Option<String> {
+    let name = &new.annotations.name;
+    let old = &cluster.network_named(name)?.spec;
+    let (protection, as_it_is) = if new.internal && !old.internal {
+        ("internal", "remove `internal`")
+    } else if new.encrypted && !old.encrypted && old.driver == new.driver {
+        ("encrypted", "set `driver_opts: {encrypted: \"false\"}`")
+    } else {
+        return None;
+    };
+    Some(format!(
+        "network {name} exists and is not {protection}, and a network cannot be changed: give it another `name` \
+         so that the deploy creates a new one, or {as_it_is} to use it as it is"
+    ))
 }
 
 /// Returns a note if an existing network differs from the files: networks cannot be changed while tasks use them.

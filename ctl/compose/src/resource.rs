@@ -69,6 +69,13 @@ impl Object<'_> {
             if self.is_external {
                 return Ok(());
             }
+            if self.body["Internal"] == true && existing["Internal"] != true {
+                return Err(Failure::Refused(format!(
+                    "network {} exists and is not internal, and a network cannot be changed: run `down` first, or give it \
+                     another `name`",
+                    self.name
+                )));
+            }
             if label(label::PROJECT) != node.project {
                 output::warnings(&[format!(
                     "the {kind} {} already exists and does not belong to this project: using it unchanged. Set `external: true` \

@@ -1,17 +1,37 @@
 //! Applies `--domain-add` and `--domain-rm` to the domains of a service.
 
 use swarm_types::domain::Domain;
+use swarm_types::domain::rule::Rules;
 use swarm_types::service::ServiceSpec;
 
-/// Removes domains, then adds new ones. One with the same name and path is replaced.
+/// Removes domains, then adds new ones. One with the same name and path is replaced, except for the restrictions that the new one
+/// does not name.
 pub(crate) fn change(domains: &mut Vec<Domain>, add: &[Domain], remove: &[Domain]) {
     let gone = |domain: &Domain| remove.iter().any(|removed| removed.clashes(domain));
     domains.retain(|domain| !gone(domain));
     for new in add {
         match domains.iter_mut().find(|domain| domain.clashes(new)) {
-            Some(domain) => *domain = new.clone(),
+            Some(domain) => {
+                *domain = Domain { rules: with_restrictions(&new.rules, &domain.rules), ..new.clone() }
+            }
             None => domains.push(new.clone()),
         }
+    }
+}
+
+fn with_restrictions(new: &Rules, old: &Rules) -> Rules {
+    fn or<T: Clone + Default + PartialEq>(new: &T, old: &T) -> T {
+        if *new == T::default() { old.clone() } else { new.clone() }
+    }
+    // Any middleware may be an allowlist or a password, and only the managers know which.
+    let unnamed = old.middlewares.iter().filter(|name| !new.middlewares.contains(name));
+    Rules {
+        middlewares: unnamed.chain(&new.middlewares).cloned().collect(),
+        sources: or(&new.sources, &old.sources),
+        users: or(&new.users, &old.users),
+        user_header: or(&new.user_header, &old.user_header),
+        login: or(&new.login, &old.login),
+        ..new.clone()
     }
 }
 
@@ -77,5 +97,26 @@ mod tests {
         spec.certificates = [pair("closed.example"), pair("gone.example")].into();
         change_certificates(&mut spec, &[], &[], &read(&["gone.example"]));
         assert_eq!(spec.certificates, [pair("closed.example")].into());
+    }
+
+    #[test]
+    fn restrictions_stay_until_they_are_named_or_the_domain_is_removed() {
+        const USER: &str = "user=bob:{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM=,user-header=X-User";
+        let read = |options: &str| vec![format!("a.example{options}").parse::<Domain>().unwrap()];
+        let kept = format!("{USER},forward-auth=http://login:80/check,middleware=office");
+        let restricted = read(&format!(",from=10.0.0.0/8,{kept},sticky"));
+        for (added, removed, expected) in [
+            (":81,compress", Vec::new(), format!(":81,compress,from=10.0.0.0/8,{kept}")),
+            (
+                ",from=192.0.2.0/24,middleware=gzip",
+                Vec::new(),
+                format!(",from=192.0.2.0/24,{kept},middleware=gzip"),
+            ),
+            (",compress", read(""), ",compress".to_owned()),
+        ] {
+            let mut domains = restricted.clone();
+            change(&mut domains, &read(added), &removed);
+            assert_eq!(domains, read(&expected), "{added}");
+        }
     }
 }

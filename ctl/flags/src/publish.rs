@@ -67,12 +67,18 @@ impl Removal {
 pub(crate) fn change(ports: &mut Vec<Port>, add: &[Published], remove: &[Removal]) {
     ports.retain(|port| !remove.iter().any(|r| r.fits(port)));
     let mut new: Vec<Port> = Vec::new();
-    for port in add.iter().flat_map(|published| &published.0) {
+    let added = || add.iter().flat_map(|published| &published.0);
+    for port in added() {
         if ports.contains(port) || new.contains(port) {
             continue;
         }
-        let same = |p: &Port| (p.target, p.protocol) == (port.target, port.protocol);
-        let place = ports.iter().position(|p| same(p) && p.published == port.published);
+        let same =
+            |p: &Port| (p.target, p.protocol, p.published) == (port.target, port.protocol, port.published);
+        // One command may publish a port on several addresses.
+        let is_replaced = |p: &Port| {
+            p.host_ip == port.host_ip || !added().any(|other| same(other) && other.host_ip == p.host_ip)
+        };
+        let place = ports.iter().position(|p| same(p) && is_replaced(p));
         match place {
             Some(place) => ports[place] = *port,
             None => new.push(*port),

@@ -1,7 +1,7 @@
 //! Parses `from=` of `--publish`, and keeps the sources of a service's ports in step with the ports.
 
 use ipnet::IpNet;
-use swarm_types::network::endpoint::Port;
+use swarm_types::network::endpoint::{Port, Protocol};
 use swarm_types::network::port_source::{self, PortSources};
 use swarm_types::service::ServiceSpec;
 
@@ -47,18 +47,18 @@ pub(crate) fn add(spec: &mut ServiceSpec, flags: &[Published]) -> Result<(), Str
     Ok(())
 }
 
-/// Changes the ports as [`publish::change`] does. A port that is added again without `from=` keeps its sources, also
-/// on another address, unless it is removed first.
+/// Changes the ports as [`publish::change`] does. A port that is added again keeps its address and its sources, unless
+/// the flag names others or the port is removed first.
 pub(crate) fn change(spec: &mut ServiceSpec, add: &[Published], remove: &[Removal]) -> Result<(), String> {
     if add.is_empty() && remove.is_empty() {
         return Ok(());
     }
     let before = PortSources::from_labels(&spec.annotations.labels)?;
     let ports = &mut spec.endpoint.ports;
+    let add = &Vec::from_iter(add.iter().map(|flag| with_addresses(flag, ports, remove)));
     ports.iter_mut().for_each(|port| port.is_restricted = false);
     let restricted: Vec<Port> = ports.iter().filter(|port| before.get(port).is_some()).copied().collect();
     publish::change(ports, add, remove);
-    let numbers = |port: &Port| (port.protocol, port.published, port.target);
     let replaced: Vec<Port> = restricted.into_iter().filter(|old| !ports.contains(old)).collect();
     let mut sources = PortSources::default();
     for port in ports.iter() {
@@ -71,6 +71,21 @@ pub(crate) fn change(spec: &mut ServiceSpec, add: &[Published], remove: &[Remova
     set(&mut sources, add);
     sources.store(spec);
     Ok(())
+}
+
+fn numbers(port: &Port) -> (Protocol, u16, u16) {
+    (port.protocol, port.published, port.target)
+}
+
+/// Gives each port without an address those on which it is published already.
+fn with_addresses(Published(added, sources): &Published, ports: &[Port], remove: &[Removal]) -> Published {
+    let staying = || ports.iter().filter(|old| !remove.iter().any(|removal| removal.fits(old)));
+    let resolve = |new: &Port| {
+        let same = staying().filter(|old| new.host_ip.is_none() && numbers(old) == numbers(new));
+        let kept: Vec<Port> = same.map(|old| Port { host_ip: old.host_ip, ..*new }).collect();
+        if kept.is_empty() { vec![*new] } else { kept }
+    };
+    Published(added.iter().flat_map(resolve).collect(), sources.clone())
 }
 
 fn set(sources: &mut PortSources, flags: &[Published]) {
@@ -118,5 +133,27 @@ mod tests {
             let error = without_sources(text).unwrap_err();
             assert!(error.contains(part), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn an_address_stays_until_another_is_named_or_the_port_is_removed() {
+        let spec = &mut ServiceSpec::default();
+        let mut addresses = |add: &[&str], remove: &[&str]| {
+            let labels = changed(spec, add, remove).len();
+            let ports = spec.endpoint.ports.iter();
+            (
+                ports
+                    .map(|port| port.host_ip.map_or_default(|ip| ip.to_string()))
+                    .collect::<Vec<_>>()
+                    .join(" "),
+                labels,
+            )
+        };
+        assert_eq!(addresses(&["127.0.0.1:80:81"], &[]), ("127.0.0.1".into(), 0));
+        assert_eq!(addresses(&["80:81"], &[]), ("127.0.0.1".into(), 0));
+        assert_eq!(addresses(&["published=80,target=81,mode=host"], &[]), ("127.0.0.1".into(), 0));
+        assert_eq!(addresses(&["0.0.0.0:80:81", "[::]:80:81"], &[]), ("0.0.0.0 ::".into(), 0));
+        assert_eq!(addresses(&["80:81,from=10.0.0.0/8"], &[]), ("0.0.0.0 ::".into(), 2));
+        assert_eq!(addresses(&["80:81"], &["81"]), (String::new(), 0));
     }
 }

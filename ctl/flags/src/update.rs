@@ -68,14 +68,15 @@ pub struct UpdateFlags {
     /// Remove a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
-    /// Publish another port, or change a published one; same format as --publish of `service create`
+    /// Publish another port, or change a published one, which keeps its address and from= unless you name others; same
+    /// format as --publish of `service create`
     #[arg(long, value_name = "PORT", value_parser = publish::parse)]
     publish_add: Vec<Published>,
     /// Remove the published ports with this target port
     #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = publish::removal)]
     publish_rm: Vec<Removal>,
-    /// Add a domain at which every node serves the service over HTTPS, or change its port; same format as --domain of `service
-    /// create`
+    /// Add a domain at which every node serves the service over HTTPS, or change one, which keeps the restrictions and
+    /// middlewares that you do not name; same format as --domain of `service create`
     #[arg(long, value_name = "DOMAIN")]
     domain_add: Vec<Domain>,
     /// Remove the domain with this name and path

@@ -372,13 +372,33 @@ fn a_file_without_subnets_accepts_those_of_an_existing_network() {
 fn networks_that_are_there_stay_as_they_are_and_this_is_said() {
     let mut cluster = Cluster::default();
     deploy(&mut cluster, &shop(SHOP));
-    let other = shop(&SHOP.replace("networks: {front: }", "networks: {front: {internal: true}}"));
+    let other = shop(&SHOP.replace("networks: {front: }", "networks: {front: {attachable: true}}"));
     let next = plan(&other, &cluster, false).unwrap();
     assert!(next.steps.is_empty());
     assert!(
         next.notes[0].contains("shop_front is left unchanged")
-            && next.notes[0].contains("internal: false → true")
+            && next.notes[0].contains("attachable: false → true")
     );
+}
+
+#[test]
+fn a_protection_that_an_existing_network_lacks_is_refused() {
+    let with = |settings: &str| {
+        shop(&SHOP.replace("networks: {front: }", &format!("networks: {{front: {{{settings}}}}}")))
+    };
+    let unencrypted = "driver_opts: {encrypted: 'false'}";
+    for (weak, strong, word) in [("", "internal: true", "internal"), (unencrypted, "", "encrypted")] {
+        let mut cluster = Cluster::default();
+        deploy(&mut cluster, &with(weak));
+        let refusals = plan(&with(strong), &cluster, false).unwrap_err();
+        assert!(
+            refusals[0].starts_with(&format!("network shop_front exists and is not {word}")),
+            "{refusals:?}"
+        );
+        let mut cluster = Cluster::default();
+        deploy(&mut cluster, &with(strong));
+        assert_eq!(plan(&with(weak), &cluster, false).unwrap().notes.len(), 1, "{word}");
+    }
 }
 
 #[test]
