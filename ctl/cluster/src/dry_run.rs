@@ -16,6 +16,7 @@ pub use change::{name_versions, print_fields};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_base::output::difference::Values;
 use swarm_ctl_base::output::listing::{Format, Listing};
 
 /// Flag for the format of the steps, beside a flag `dry_run`.
@@ -24,12 +25,19 @@ pub struct StepFormat {
     /// Format of --dry-run: table, json, or a Go template of fields: Step, Action, Name, Node, Image, Reason, Complete
     #[arg(long, value_name = "FORMAT", requires = "dry_run")]
     format: Option<String>,
+    /// With --dry-run: print the values of changed environment variables, which may be passwords
+    #[arg(long, requires = "dry_run")]
+    show_values: bool,
 }
 
 impl StepFormat {
     /// Returns the format for a command whose own `--format` is `text` or `json`.
     pub(crate) fn of_progress(format: &str) -> StepFormat {
-        StepFormat { format: (format == "json").then(|| format.to_owned()) }
+        StepFormat { format: (format == "json").then(|| format.to_owned()), show_values: false }
+    }
+
+    pub(crate) fn values(&self) -> Values {
+        if self.show_values { Values::SHOWN } else { Values::default() }
     }
 
     /// True if the user has chosen a format. Standard output has only the steps then.
@@ -51,7 +59,7 @@ pub(crate) fn of_request(request: ApplyRequest) -> Command {
 /// Prints the changed fields, the warnings and the steps of the commands. Fails if the real ones would be refused.
 pub async fn run(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
     let mut response = request(client, commands, true).await.map_err(failure)?;
-    Box::pin(change::print(client, std::mem::take(&mut response.changes))).await?;
+    Box::pin(change::print(client, std::mem::take(&mut response.changes), format.values())).await?;
     output::warnings(&response.warnings);
     print(&response, format)
 }

@@ -33,6 +33,13 @@ pub struct Difference {
     pub new: String,
 }
 
+impl Difference {
+    /// True if the field is an environment variable.
+    pub fn is_of_variable(&self) -> bool {
+        self.field.starts_with("environment.")
+    }
+}
+
 /// Returns the differences between two specs of a service.
 pub fn differences(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]) -> Vec<Difference> {
     between(&service(old, networks), &service(new, networks))

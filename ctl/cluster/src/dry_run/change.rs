@@ -2,7 +2,8 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::{self, difference};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::difference::{self, Values};
 use swarm_proto::v1::{DataKind, ListDataRequest, ServiceChange};
 use swarm_stack::plan::Difference;
 use swarm_types::data::{DataObject, DataReference};
@@ -11,7 +12,7 @@ use swarm_types::service::ServiceSpec;
 use crate::network;
 use crate::service::history;
 
-pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outcome {
+pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>, values: Values) -> Outcome {
     if changes.is_empty() {
         return Ok(());
     }
@@ -30,16 +31,19 @@ pub(super) async fn print(client: &Client, changes: Vec<ServiceChange>) -> Outco
         let mut differences = history::changes(&before.unwrap_or_default(), &after, &networks);
         name_versions_of(client, &mut differences, &after.task.container.data).await;
         if !differences.is_empty() {
-            print_fields(sign, &format!("service {name}"), &differences);
+            print_fields(sign, &format!("service {name}"), &values.of(&differences));
         }
     }
     Ok(())
 }
 
-/// Prints an object that is created (`+`), changed (`~`) or removed (`-`), as `stack diff` does.
+/// Prints an object that is created (`+`), changed (`~`) or removed (`-`), as `stack diff` does. The caller has hidden
+/// the values of variables.
 pub fn print_fields(sign: char, object: &str, differences: &[Difference]) {
     if !difference::send(sign, object, differences) {
-        output::note(format!("{sign} {object}\n{}", difference::lines(differences)).trim_end());
+        output::note(
+            format!("{sign} {object}\n{}", difference::lines(differences, Values::SHOWN)).trim_end(),
+        );
     }
 }
 

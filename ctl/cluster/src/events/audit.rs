@@ -71,7 +71,11 @@ fn text(event: &ClusterEvent, mut differences: Vec<Difference>, format: &Format)
     Ok(match format {
         Format::Line => {
             difference::escape(&mut differences);
-            format!("{}\n{}", render(event, format)?, difference::lines(&differences))
+            format!(
+                "{}\n{}",
+                render(event, format)?,
+                difference::lines(&differences, difference::Values::SHOWN)
+            )
         }
         Format::Json => format!("{value}\n"),
         Format::Template(template) => template.render(&value, "event")? + "\n",

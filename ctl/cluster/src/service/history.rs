@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output::difference::Values;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::GetServiceHistoryRequest;
@@ -26,6 +27,8 @@ use crate::network;
 pub struct Args {
     #[command(flatten)]
     format: Format,
+    #[command(flatten)]
+    values: Values,
     service: String,
 }
 
@@ -38,7 +41,7 @@ struct Entry {
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let (_, entries) = list(client, &args.service).await?;
     let networks = network::list(client).await?;
-    output::text(&listing(&entries, &networks).render(&args.format)?);
+    output::text(&listing(&entries, &networks, args.values).render(&args.format)?);
     Ok(())
 }
 
@@ -80,7 +83,7 @@ pub async fn as_json(client: &Client, reference: &str) -> Outcome<serde_json::Va
             "machine": version.author.machine,
             "image": version.spec.task.container.image,
             "missing": missing,
-            "changes": Vec::from_iter(changed.iter().map(difference::as_json)),
+            "changes": Vec::from_iter(Values::default().of(&changed).iter().map(difference::as_json)),
         })
     });
     Ok(rows.collect())
@@ -125,15 +128,14 @@ pub(super) fn as_update(wanted: &ServiceSpec, now: &ServiceSpec) -> ServiceSpec 
     spec
 }
 
-/// Returns the differences between two specs as they are printed.
+/// Returns the differences between two specs, without control characters.
 pub(crate) fn changes(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]) -> Vec<Difference> {
     let mut differences = swarm_stack::plan::differences(old, new, networks);
-    difference::hide_variables(&mut differences);
     difference::escape(&mut differences);
     differences
 }
 
-fn listing(entries: &[Entry], networks: &[Network]) -> Listing {
+fn listing(entries: &[Entry], networks: &[Network], values: Values) -> Listing {
     let mut rows = Vec::new();
     let mut before: Option<&ServiceSpec> = None;
     for entry in entries {
@@ -141,7 +143,7 @@ fn listing(entries: &[Entry], networks: &[Network]) -> Listing {
         let image = &version.spec.task.container.image;
         let changed = match before {
             Some(before) => {
-                let lines = difference::lines(&changes(before, &version.spec, networks));
+                let lines = difference::lines(&changes(before, &version.spec, networks), values);
                 lines.lines().map(str::trim).collect::<Vec<_>>().join("; ")
             }
             None => format!("image: {image}"),
@@ -193,7 +195,8 @@ mod tests {
     #[test]
     fn versions_are_listed_with_their_changes() {
         let format = Some("{{.Version}}|{{.Time}}|{{.User}}|{{.Machine}}|{{.Changes}}".to_owned());
-        let text = listing(&entries(), &[]).render(&Format { format, quiet: false }).unwrap();
+        let text =
+            listing(&entries(), &[], Values::default()).render(&Format { format, quiet: false }).unwrap();
         let expected = [
             "6||||image: image:1",
             "7|1970-01-01T00:00:01.000Z|alice|m1|+ environment.DB: (hidden); ~ image: image:1 → image:2; + userns_mode: host",

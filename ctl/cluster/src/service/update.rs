@@ -135,9 +135,8 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
             false => network::list(client).await.unwrap_or_default(),
         };
         let mut differences = swarm_stack::plan::differences(&before.spec, previous, &networks);
-        output::difference::hide_variables(&mut differences);
         dry_run::name_versions(client, &mut differences).await;
-        let lines = output::difference::lines(&differences);
+        let lines = output::difference::lines(&differences, args.format.values());
         let heading = match super::history::skipped_to(client, &before, previous).await {
             Some(number) => format!("returns to version {number}, the last one that worked"),
             None => "undoes the last change".to_owned(),
@@ -165,7 +164,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
         let networks = network::list(client).await.unwrap_or_default();
         let mut differences = super::history::changes(&before.spec, &wanted, &networks);
         dry_run::name_versions(client, &mut differences).await;
-        let lines = output::difference::lines(&differences);
+        let lines = output::difference::lines(&differences, args.format.values());
         output::note(format!("returns to version {number}:\n{lines}").trim_end());
     }
     if let Some(note) = super::pre_deploy::migration_note(&before, &wanted) {

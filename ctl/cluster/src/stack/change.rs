@@ -2,7 +2,8 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output::{self, difference};
+use swarm_ctl_base::output;
+use swarm_ctl_base::output::difference::{self, Values};
 use swarm_proto::v1::{
     ApplyRequest, ApplyResponse, ClusterChange, CreateDataRequest, CreateNetworkRequest,
     CreateServiceRequest, CreateVolumeRequest, DataKind as WireKind, RemoveDataRequest, RemoveNetworkRequest,
@@ -111,12 +112,12 @@ fn words(step: &Step) -> (&'static str, String) {
 }
 
 /// Returns a step with all differences, one per line.
-pub(super) fn in_detail(step: &Step) -> String {
+pub(super) fn in_detail(step: &Step, values: Values) -> String {
     let (sign, object, differences) = parts(step);
-    format!("{sign} {object}\n{}", difference::lines(differences))
+    format!("{sign} {object}\n{}", difference::lines(differences, values))
 }
 
-/// Sends a step to the web interface, if that runs the command.
+/// Sends a step to the web interface, if that runs the command. Its editor shows the values of variables anyway.
 pub(super) fn send(step: &Step) {
     let (sign, object, differences) = parts(step);
     difference::send(sign, &object, differences);

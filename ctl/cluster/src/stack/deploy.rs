@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_base::output::difference::Values;
 use swarm_ctl_base::system::SystemClock;
 use swarm_proto::v1::ApplyRequest;
 use swarm_stack::StackSpec;
@@ -169,7 +170,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
     plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
     if args.dry_run {
         if !args.format.is_given() {
-            output::text(&in_detail(plan));
+            output::text(&in_detail(&plan.steps, args.format.values()));
         }
         plan.steps.iter().for_each(change::send);
         if let Some(request) = request {
@@ -238,9 +239,9 @@ fn followed(id: String, spec: &ServiceSpec, wait: Wait) -> Followed {
 }
 
 /// Returns all changes of a plan with their differences.
-pub(super) fn in_detail(plan: &Plan) -> String {
-    match plan.steps.is_empty() {
+pub(super) fn in_detail(steps: &[Step], values: Values) -> String {
+    match steps.is_empty() {
         true => "nothing to change\n".into(),
-        false => plan.steps.iter().map(change::in_detail).collect(),
+        false => steps.iter().map(|step| change::in_detail(step, values)).collect(),
     }
 }

@@ -3,8 +3,10 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_base::output::difference::Values;
 use swarm_stack::StackSpec;
-use swarm_stack::plan::Step;
+use swarm_stack::plan::{Difference, Step};
+use swarm_types::rights::redact::HIDDEN;
 
 use super::change;
 use super::deploy::in_detail;
@@ -27,6 +29,8 @@ pub struct Args {
     /// Exit with code 1 if there are differences
     #[arg(long)]
     exit_code: bool,
+    #[command(flatten)]
+    values: Values,
     /// Name of the stack
     #[arg(value_name = "STACK")]
     stack: String,
@@ -41,16 +45,37 @@ impl Args {
 pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outcome {
     let prepared = prepare(stack, args.resolve_image, true, None, client).await?;
     prepared.plan.notes.iter().for_each(|note| output::note(&format!("Note: {note}")));
-    output::text(&in_detail(&prepared.plan));
+    let mut steps = prepared.plan.steps.clone();
+    let unknown = remove_hidden(&mut steps);
+    output::text(&in_detail(&steps, args.values));
+    if unknown > 0 {
+        output::warnings(&[format!(
+            "variables that were not compared, because a viewer cannot read their values: {unknown}"
+        )]);
+    }
     output::warnings(&prepared.warnings.kept);
     output::warnings(&prepared.plan.warnings);
     output::warnings(&prepared.refusals);
     output::warnings(&access_warnings(&prepared, client).await);
-    let differs = prepared.plan.steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));
+    let differs = steps.iter().any(|step| !matches!(step, Step::RetryService { .. }));
     match args.exit_code && differs {
         true => Err(Failure::Exit(1)),
         false => Ok(()),
     }
+}
+
+/// Removes the differences to variables whose values the managers have hidden, and returns their number.
+fn remove_hidden(steps: &mut Vec<Step>) -> usize {
+    let is_hidden =
+        |one: &mut Difference| one.is_of_variable() && one.old.contains(HIDDEN) && !one.new.is_empty();
+    let mut count = 0;
+    steps.retain_mut(|step| {
+        let Step::UpdateService { differences, .. } = step else { return true };
+        let removed = differences.extract_if(.., is_hidden).count();
+        count += removed;
+        removed == 0 || !differences.is_empty()
+    });
+    count
 }
 
 /// Returns the ports and domains that would admit more clients. Only the managers can compute that: there are none for a viewer,

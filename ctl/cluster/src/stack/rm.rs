@@ -45,7 +45,7 @@ async fn show(stacks: &[String], format: &dry_run::StepFormat, client: &Client) 
     for stack in stacks {
         let Removals { steps, request } = removals(stack, client).await?;
         if !format.is_given() {
-            steps.iter().for_each(|step| output::text(&change::in_detail(step)));
+            steps.iter().for_each(|step| output::text(&change::in_detail(step, format.values())));
         }
         steps.iter().for_each(change::send);
         commands.push(dry_run::of_request(request));
