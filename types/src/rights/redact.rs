@@ -55,6 +55,11 @@ pub fn middleware_option(option: &str, value: &str) -> String {
     if is_secret && !value.is_empty() { HIDDEN.to_owned() } else { value.to_owned() }
 }
 
+/// Returns an environment variable, `NAME=value`, without its value.
+pub fn variable(text: &str) -> String {
+    text.split_once('=').map_or_else(|| text.to_owned(), |(name, _)| format!("{name}={HIDDEN}"))
+}
+
 /// Returns the value of a label.
 pub fn label(key: &str, value: &str) -> String {
     let key = key.trim().to_ascii_lowercase();

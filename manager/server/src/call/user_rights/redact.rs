@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use serde_json::Value;
 use swarm_manager_core::domain::label_domain;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
@@ -18,6 +19,7 @@ type Rule = fn(Redactor, Bytes) -> Option<Vec<u8>>;
 
 #[derive(Clone, Copy)]
 struct Redactor {
+    /// Proxies read their settings from labels and from environment variables.
     keeps_labels: bool,
 }
 
@@ -120,14 +122,14 @@ fn of_settings(rpc: &str) -> Option<Rule> {
         }
         "Standalone/ListContainers" => |s, m| {
             edit(m, |r: &mut v1::ListContainersResponse| {
-                s.tasks(r.containers.iter_mut().flat_map(|one| &mut one.task).chain(&mut r.tasks));
+                s.containers(&mut r.containers);
+                s.tasks(&mut r.tasks);
             })
         },
-        "Standalone/WatchContainers" => |s, m| {
-            edit(m, |r: &mut v1::ContainerEvent| {
-                s.tasks(r.container.iter_mut().flat_map(|one| &mut one.task))
-            })
-        },
+        "Standalone/WatchContainers" => {
+            |s, m| edit(m, |r: &mut v1::ContainerEvent| s.containers(&mut r.container))
+        }
+        "NodeApi/GetImage" => |s, m| edit(m, |r| s.image(r)),
         _ => return None,
     };
     Some(rule)
@@ -240,6 +242,42 @@ impl Redactor {
         }
     }
 
+    fn containers<'a>(self, all: impl IntoIterator<Item = &'a mut v1::StandaloneContainer>) {
+        for container in all {
+            self.tasks(&mut container.task);
+            container.links.iter_mut().for_each(|link| self.variables(&mut link.env));
+            if let Some(settings) = self.docker_config(container.settings.as_bytes(), "Config") {
+                container.settings = settings;
+            }
+        }
+    }
+
+    /// `commit` stores the variables of a container in its image.
+    fn image(self, response: &mut v1::GetImageResponse) {
+        if let Some(config) = self.docker_config(&response.config, "config") {
+            response.config = config.into();
+        }
+    }
+
+    /// Redacts the variables and labels in Docker's JSON, which has them below `key`. Returns none if the text stays.
+    fn docker_config(self, text: &[u8], key: &str) -> Option<String> {
+        let mut json: Value = serde_json::from_slice(text).ok().filter(|_| !self.keeps_labels)?;
+        let config = json.get_mut(key)?;
+        for variable in config.get_mut("Env").and_then(Value::as_array_mut).into_iter().flatten() {
+            *variable = redact::variable(variable.as_str().unwrap_or_default()).into();
+        }
+        for (name, value) in config.get_mut("Labels").and_then(Value::as_object_mut).into_iter().flatten() {
+            *value = redact::label(name, value.as_str().unwrap_or_default()).into();
+        }
+        Some(json.to_string())
+    }
+
+    fn variables(self, all: &mut [String]) {
+        for variable in all.iter_mut().filter(|_| !self.keeps_labels) {
+            *variable = redact::variable(variable);
+        }
+    }
+
     fn template(self, annotations: Option<&mut v1::Annotations>, task: Option<&mut v1::TaskSpec>) {
         let labels = |labels: &mut BTreeMap<String, String>| {
             if !self.keeps_labels {
@@ -249,6 +287,7 @@ impl Redactor {
         annotations.into_iter().for_each(|annotations| labels(&mut annotations.labels));
         let Some(container) = task.and_then(|task| task.container.as_mut()) else { return };
         labels(&mut container.labels);
+        self.variables(&mut container.env);
         for mount in &mut container.mounts {
             if let Some(v1::mount::Kind::Volume(volume)) = &mut mount.kind {
                 pairs(&mut volume.options, redact::volume_option);
@@ -268,7 +307,7 @@ mod tests {
         ListNodes GetNode GetBalance ListNetworks ListAlerts GetReasons ListMiddlewares CheckNetworks CheckDomain \
         ListVerdicts PreviewNodeLoss ListAddresses \
         PreviewNodeLeave GetBackupTarget ListVolumeBackups ListVolumeSnapshots Info ListOwnImages ListChangedFiles ReadLog \
-        ReadLogs ReadRequests GetUsage GetUsageHistory GetImage GetDiskUsage GetMachineState CheckOwnNetworks \
+        ReadLogs ReadRequests GetUsage GetUsageHistory GetDiskUsage GetMachineState CheckOwnNetworks \
         CheckFirewall WaitContainer";
 
     #[test]
@@ -320,5 +359,32 @@ mod tests {
         Redactor { keeps_labels: true }.data([&mut config]);
         let expected = content.replace(":{SHA}MARK=", "").replace("MARK", redact::HIDDEN);
         assert_eq!(String::from_utf8_lossy(&config.spec.unwrap().content), expected);
+    }
+
+    #[test]
+    fn variables_have_values_only_for_operators_and_on_the_socket_for_viewers() {
+        let env = vec!["PASSWORD=hunter2".to_owned()];
+        let container = Some(v1::ContainerSpec { env: env.clone(), ..Default::default() });
+        let spec = Some(v1::TaskSpec { container, ..Default::default() });
+        let task =
+            v1::GetTaskResponse { task: Some(v1::Task { spec, ..Default::default() }), ..Default::default() };
+        let links = vec![v1::standalone_container::Link { env, ..Default::default() }];
+        let settings = r#"{"Config": {"Env": ["PASSWORD=hunter2"]}}"#.to_owned();
+        let containers = vec![v1::StandaloneContainer { links, settings, ..Default::default() }];
+        let linked = v1::ListContainersResponse { containers, ..Default::default() };
+        let config = Bytes::from_static(br#"{"config": {"Env": ["PASSWORD=hunter2"]}}"#);
+        for (rpc, message) in [
+            ("Control/GetTask", task.encode_to_vec()),
+            ("Standalone/ListContainers", linked.encode_to_vec()),
+            ("NodeApi/GetImage", v1::GetImageResponse { config, ..Default::default() }.encode_to_vec()),
+        ] {
+            let sees = |(rights, is_socket): (&str, bool)| {
+                let filter = filter(&format!("/swarm.v1.{rpc}"), &rights.parse().unwrap(), is_socket);
+                let shown = filter.map_or(message.clone(), |filter| filter(message.clone().into()).unwrap());
+                ["PASSWORD=", "hunter2"].map(|word| String::from_utf8_lossy(&shown).contains(word))
+            };
+            let seen = [("viewer", false), ("viewer", true), ("operator", false)].map(sees);
+            assert_eq!(seen, [[true, false], [true, true], [true, true]], "{rpc}");
+        }
     }
 }
