@@ -21,6 +21,8 @@ pub const KEY_LIFETIME: Duration = Duration::from_secs(300);
 pub(crate) struct Login {
     pub(crate) key: String,
     pub(crate) token: String,
+    /// At a domain: the part of the login that is not in the cookie.
+    pub(crate) mask: String,
 }
 
 #[derive(Default)]
@@ -86,7 +88,7 @@ mod tests {
         assert_eq!(keys.admit(&with_key(&token)), None);
         tokio::time::advance(KEY_LIFETIME).await;
         assert_eq!(keys.admit(&with_key(&second)), None);
-        let login = Login { key: first, token };
+        let login = Login { key: first, token, mask: String::new() };
         assert!(keys.admit(&login).is_some());
         assert_eq!(Keys::default().admit(&login), None, "another process");
     }

@@ -48,14 +48,14 @@ pub(crate) async fn run(
     let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
     let mut socket = WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await;
     let Ok(Some(Ok(first))) = tokio::time::timeout(LOGIN_WITHIN, socket.next()).await else { return };
+    let login: Login = serde_json::from_slice(&first.into_data()).unwrap_or_default();
     let admitted = match &server.audience {
         Audience::Local { user, title, keys } => {
-            let login: Login = serde_json::from_slice(&first.into_data()).unwrap_or_default();
             let token = keys.admit(&login).ok_or_else(|| Status::unauthenticated(""));
             token.map(|token| (user.clone(), title, token, None))
         }
         // This token is not secret. A page reloads when it changes: for another user, and after an upgrade.
-        Audience::Team(team) => team.admit(&visitor).await.map(|(user, tab)| {
+        Audience::Team(team) => team.admit(&visitor, &login.mask).await.map(|(user, tab)| {
             let token = format!("{} {} {}", user.name, user.rights, *assets::VERSION);
             (user, &visitor.host, token, Some(tab))
         }),

@@ -1,5 +1,6 @@
-//! Login at a domain: a cookie whose token the managers check. The server stores nothing, so any of its tasks serves any browser.
+//! Login at a domain: a cookie with a token that the managers check, under a [mask]. The server stores nothing, so any of its tasks serves any browser.
 
+pub(crate) mod mask;
 mod refusal;
 mod sso;
 
@@ -18,6 +19,7 @@ use tonic::{Code, Status};
 use crate::User;
 use crate::limit::{self, Attempts, Slot, Slots};
 use crate::request::{Response, refuse, respond};
+use mask::Masked;
 use refusal::Refusal;
 pub use sso::Callback;
 
@@ -35,7 +37,7 @@ pub(crate) const MOST_TABS: (usize, usize) = (32, 1024);
 
 /// A login that the managers have created.
 pub struct NewLogin {
-    /// Secret of the cookie.
+    /// Its secret.
     pub token: String,
     /// Time until it expires.
     pub lifetime: Duration,
@@ -55,10 +57,10 @@ pub trait Logins: Send + Sync + 'static {
     /// Logs in a browser that returns from the provider.
     fn finish_sso(&self, callback: Callback, address: IpAddr) -> BoxFuture<'_, Result<NewLogin, Status>>;
 
-    /// Returns the user of a cookie, with a new certificate.
+    /// Returns the user of a token, with a new certificate.
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<User, Status>>;
 
-    /// Ends the login of a cookie.
+    /// Ends the login of a token.
     fn log_out<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(), Status>>;
 }
 
@@ -67,7 +69,7 @@ pub trait Logins: Send + Sync + 'static {
 pub(crate) struct Visitor {
     /// The domain, with a port if the browser uses one.
     pub(crate) host: String,
-    pub(crate) token: String,
+    pub(crate) cookie: String,
     pub(crate) address: IpAddr,
 }
 
@@ -76,7 +78,7 @@ impl Visitor {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         Visitor {
             host: text("host").to_owned(),
-            token: cookie(headers, COOKIE).unwrap_or_default().to_owned(),
+            cookie: cookie(headers, COOKIE).unwrap_or_default().to_owned(),
             // The node's proxy overwrites this header.
             address: text("x-real-ip").parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         }
@@ -149,11 +151,9 @@ impl Team {
     }
 
     /// Returns the user of a new tab, and the tab's slot.
-    pub(crate) async fn admit(&self, visitor: &Visitor) -> Result<(User, Slot), Status> {
-        if visitor.token.is_empty() {
-            return Err(Status::unauthenticated(""));
-        }
-        let user = within(self.logins.user(&visitor.token)).await?;
+    pub(crate) async fn admit(&self, visitor: &Visitor, mask: &str) -> Result<(User, Slot), Status> {
+        let token = mask::token(&visitor.cookie, mask).ok_or_else(|| Status::unauthenticated(""))?;
+        let user = within(self.logins.user(&token)).await?;
         let tab = self.tabs.take(&user.name, MOST_TABS.0, MOST_TABS.1);
         Ok((user, tab.ok_or_else(|| Status::resource_exhausted("Too many tabs are open: close some"))?))
     }
@@ -169,12 +169,10 @@ impl Team {
         let is_navigation = request.method() == Method::GET && !is_free;
         let done = || respond(StatusCode::NO_CONTENT, "text/plain", Default::default());
         let result = match (request.method().clone(), request.uri().path()) {
-            (Method::POST, "/login/invitation") => within(self.accept(request, visitor.address))
-                .await
-                .map(|login| with_cookie(done(), COOKIE, &login.token, login.lifetime)),
+            (Method::POST, "/login/invitation") => within(self.accept(request, visitor.address)).await,
             (Method::POST, "/login/end") => {
                 // The browser may be another person's, so it loses its cookie in any case.
-                let answer = match within(self.logins.log_out(&visitor.token)).await {
+                let answer = match within(self.log_out(request, visitor)).await {
                     Err(status) if status.code() != Code::Unauthenticated => refuse(
                         StatusCode::ACCEPTED,
                         "This browser is logged out. The managers are not responding, so they list its login until it expires.",
@@ -198,11 +196,24 @@ impl Team {
         })
     }
 
-    async fn accept(&self, request: Request<Incoming>, address: IpAddr) -> Result<NewLogin, Status> {
-        let body = Limited::new(request.into_body(), MOST_BODY_BYTES).collect().await;
-        let body = body.map_err(|_| Status::unauthenticated("the link is too long"))?.to_bytes();
-        self.logins.accept(&String::from_utf8_lossy(&body), address).await
+    /// Answers with the mask of the new login.
+    async fn accept(&self, request: Request<Incoming>, address: IpAddr) -> Result<Response, Status> {
+        let invitation =
+            body(request).await.ok_or_else(|| Status::unauthenticated("the link is too long"))?;
+        let login = self.logins.accept(&invitation, address).await?;
+        let Masked { cookie, mask } = Masked::new(&login.token)?;
+        Ok(with_cookie(respond(StatusCode::OK, "text/plain", mask.into()), COOKIE, &cookie, login.lifetime))
     }
+
+    async fn log_out(&self, request: Request<Incoming>, visitor: &Visitor) -> Result<(), Status> {
+        let token = body(request).await.and_then(|mask| mask::token(&visitor.cookie, &mask));
+        self.logins.log_out(&token.ok_or_else(|| Status::unauthenticated(""))?).await
+    }
+}
+
+async fn body(request: Request<Incoming>) -> Option<String> {
+    let body = Limited::new(request.into_body(), MOST_BODY_BYTES).collect().await.ok()?;
+    Some(String::from_utf8_lossy(&body.to_bytes()).into_owned())
 }
 
 pub(crate) fn too_many() -> Response {

@@ -6,6 +6,7 @@ use http::header::{HeaderMap, HeaderValue, LOCATION};
 use http::{StatusCode, Uri};
 use tonic::Status;
 
+use super::mask::Masked;
 use super::{COOKIE, Logins, PATHS, Visitor, cookie, with_cookie};
 use crate::request::{Response, respond};
 
@@ -37,7 +38,7 @@ fn parameter(uri: &Uri, name: &str) -> String {
 
 /// Returns `path` if it is a screen of the page, and otherwise the first one.
 fn screen(path: &str) -> &str {
-    let is_plain = path.len() <= LONGEST_PATH && path.bytes().all(|b| b.is_ascii_graphic());
+    let is_plain = path.len() <= LONGEST_PATH && path.bytes().all(|b| b.is_ascii_graphic() && b != b'#');
     if is_plain && path.starts_with('/') && !path.starts_with(PATHS) { path } else { "/" }
 }
 
@@ -71,7 +72,8 @@ pub(super) async fn finish(
         )
         .await?;
     let path = hex::decode(path).ok().and_then(|path| String::from_utf8(path).ok()).unwrap_or_default();
+    let Masked { cookie, mask } = Masked::new(&login.token)?;
     // With the host, a path such as `//other.example` stays on this site.
-    let response = redirect(&format!("https://{}{}", visitor.host, screen(&path)))?;
-    Ok(with_cookie(with_cookie(response, PENDING, "", Duration::ZERO), COOKIE, &login.token, login.lifetime))
+    let response = redirect(&format!("https://{}{}#login={mask}", visitor.host, screen(&path)))?;
+    Ok(with_cookie(with_cookie(response, PENDING, "", Duration::ZERO), COOKIE, &cookie, login.lifetime))
 }

@@ -18,6 +18,7 @@ impl Logins for Managers {
     fn accept<'a>(&'a self, invitation: &'a str, address: IpAddr) -> BoxFuture<'a, Result<NewLogin, Status>> {
         Box::pin(std::future::ready(match invitation {
             "valid" => Ok(NewLogin { token: format!("from-{address}"), lifetime: Duration::from_secs(9) }),
+            "for alice" => Ok(NewLogin { token: "alice".into(), lifetime: Duration::from_secs(9) }),
             "early" => Err(Status::unavailable("no leader at 192.0.2.1")),
             _ => Err(Status::unauthenticated("used")),
         }))
@@ -107,20 +108,47 @@ impl Site {
         String::from_utf8_lossy(&response).into_owned()
     }
 
-    /// Opens a socket with this `Cookie` header, and returns it with the server's first message.
-    async fn tab(&mut self, cookies: &[u8]) -> (WebSocketStream<DuplexStream>, Message) {
+    /// Opens a socket of a user.
+    async fn tab(&mut self, user: &str) -> (WebSocketStream<DuplexStream>, Message) {
+        self.tab_with(format!("__Host-swarmd={}", hex::encode(user)).as_bytes(), &zeros(user)).await
+    }
+
+    /// Opens a socket with this `Cookie` header and mask, and returns it with the server's first message.
+    async fn tab_with(&mut self, cookies: &[u8], mask: &str) -> (WebSocketStream<DuplexStream>, Message) {
         let headers =
             [(http::header::COOKIE, http::HeaderValue::from_bytes(cookies).unwrap())].into_iter().collect();
         let (ours, theirs) = tokio::io::duplex(1 << 20);
         self.tasks.spawn(session::run(Arc::clone(&self.server), theirs, Visitor::of(&headers), None));
         let mut socket = WebSocketStream::from_raw_socket(ours, Role::Client, None).await;
-        socket.send(Message::text(r#"{"token": "alice"}"#)).await.unwrap();
+        socket.send(Message::text(json!({"token": "alice", "mask": mask}).to_string())).await.unwrap();
         let answer = socket.next().await.unwrap().unwrap();
         (socket, answer)
     }
 }
 
 const OWN: &str = "Origin: https://ops.example\n";
+
+/// Returns the mask with which a cookie is its token in hexadecimal digits.
+fn zeros(token: &str) -> String {
+    "00".repeat(token.len())
+}
+
+fn header(response: &str, start: &str) -> String {
+    let line = response.lines().find_map(|line| line.strip_prefix(start));
+    line.and_then(|line| line.split(';').next()).unwrap_or_default().to_owned()
+}
+
+/// Returns the cookie and the mask in the response to a login.
+fn parts(response: &str) -> (String, String) {
+    let (_, mask) = response.split_once("#login=").or(response.split_once("\r\n\r\n")).unwrap();
+    (header(response, "set-cookie: __Host-swarmd="), mask.lines().next().unwrap_or_default().to_owned())
+}
+
+/// Returns the token in the response to a login; empty if it has failed.
+fn token(response: &str) -> String {
+    let (cookie, mask) = parts(response);
+    crate::team::mask::token(&cookie, &mask).unwrap_or_default()
+}
 
 /// Returns the user of a welcome, or the code and the reason of a refusal.
 fn outcome(message: &Message) -> String {
@@ -157,9 +185,22 @@ async fn only_the_own_origin_logs_in_or_opens_a_socket() {
     );
     let response =
         site.request("POST /login/invitation", &format!("{OWN}X-Real-IP: 192.0.2.9\n"), "valid").await;
-    let cookie =
-        "set-cookie: __Host-swarmd=from-192.0.2.9; Max-Age=9; Path=/; Secure; HttpOnly; SameSite=Lax\r\n";
-    assert!(response.starts_with("HTTP/1.1 204") && response.contains(cookie), "{response}");
+    let attributes = "; Max-Age=9; Path=/; Secure; HttpOnly; SameSite=Lax\r\n";
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains(attributes), "{response}");
+    assert_eq!(token(&response), "from-192.0.2.9");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cookie_alone_gives_no_access() {
+    let mut site = Site::new();
+    let (cookie, mask) = parts(&site.request("POST /login/invitation", OWN, "for alice").await);
+    let (other_cookie, other_mask) = parts(&site.request("POST /login/invitation", OWN, "for alice").await);
+    assert_ne!(cookie, other_cookie);
+    let header = format!("__Host-swarmd={cookie}");
+    for wrong in ["", &zeros("alice"), &cookie, &other_mask] {
+        assert_eq!(outcome(&site.tab_with(header.as_bytes(), wrong).await.1), "4001 ", "{wrong}");
+    }
+    assert_eq!(outcome(&site.tab_with(header.as_bytes(), &mask).await.1), r#""alice""#);
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,21 +217,29 @@ async fn a_failed_login_sets_no_cookie_and_attempts_are_limited() {
     }
     assert!(site.request("POST /login/invitation", OWN, "valid").await.starts_with("HTTP/1.1 429"));
     let other = format!("{OWN}X-Real-IP: 192.0.2.9\n");
-    assert!(site.request("POST /login/invitation", &other, "valid").await.starts_with("HTTP/1.1 204"));
+    assert!(site.request("POST /login/invitation", &other, "valid").await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_cookie_of_this_host_counts() {
     let mut site = Site::new();
-    for (cookies, expected) in [
-        (&b"__Host-swarmd=alice"[..], r#""alice""#),
-        (b"a=\xff; swarmd=alice; x__Host-swarmd=alice; __Host-swarmd=bob", r#""bob""#),
-        (b"", "4001 "),
-        (b"__host-swarmd=alice; __Host-swarmd2=alice; \xc2\xa0__Host-swarmd=alice", "4001 "),
-        (b"__Host-swarmd=mallory", "4001 "),
-        (b"__Host-swarmd=early", "1013 The managers cannot check your login"),
+    // Each `%` stands for the cookie of the user.
+    for (user, cookies, expected) in [
+        ("alice", &b"__Host-swarmd=%"[..], r#""alice""#),
+        ("bob", b"a=\xff; swarmd=00; x__Host-swarmd=00; __Host-swarmd=%", r#""bob""#),
+        ("alice", b"", "4001 "),
+        ("alice", b"__host-swarmd=%; __Host-swarmd2=%; \xc2\xa0__Host-swarmd=%", "4001 "),
+        ("mallory", b"__Host-swarmd=%", "4001 "),
+        ("early", b"__Host-swarmd=%", "1013 The managers cannot check your login"),
     ] {
-        assert_eq!(outcome(&site.tab(cookies).await.1), expected, "{}", cookies.escape_ascii());
+        let cookies =
+            cookies.split(|byte| *byte == b'%').collect::<Vec<_>>().join(hex::encode(user).as_bytes());
+        assert_eq!(
+            outcome(&site.tab_with(&cookies, &zeros(user)).await.1),
+            expected,
+            "{}",
+            cookies.escape_ascii()
+        );
     }
 }
 
@@ -198,12 +247,12 @@ async fn only_the_cookie_of_this_host_counts() {
 async fn tabs_are_limited_for_each_user_and_end_with_their_login() {
     let (mut site, mut tabs) = (Site::new(), Vec::new());
     for _ in 0..MOST_TABS.0 {
-        let (socket, welcome) = site.tab(b"__Host-swarmd=alice").await;
+        let (socket, welcome) = site.tab("alice").await;
         assert_eq!(outcome(&welcome), r#""alice""#);
         tabs.push(socket);
     }
-    assert_eq!(outcome(&site.tab(b"__Host-swarmd=alice").await.1), "1013 Too many tabs are open: close some");
-    assert_eq!(outcome(&site.tab(b"__Host-swarmd=bob").await.1), r#""bob""#);
+    assert_eq!(outcome(&site.tab("alice").await.1), "1013 Too many tabs are open: close some");
+    assert_eq!(outcome(&site.tab("bob").await.1), r#""bob""#);
     site.end.send(()).unwrap();
     for mut tab in tabs {
         assert_eq!(outcome(&tab.next().await.unwrap().unwrap()), "4001 ");
@@ -213,7 +262,7 @@ async fn tabs_are_limited_for_each_user_and_end_with_their_login() {
 #[tokio::test(start_paused = true)]
 async fn commands_are_limited_for_each_user_before_their_input_arrives() {
     let mut site = Site::new();
-    let (mut tab, _) = site.tab(b"__Host-swarmd=alice").await;
+    let (mut tab, _) = site.tab("alice").await;
     let (target, most) =
         (json!({ "method": "swarmctl/CheckStack", "inputBytes": 9 }), crate::process::MOST_OF_TEAM.0);
     for call in (1..).take(most + 1) {
@@ -227,10 +276,6 @@ async fn commands_are_limited_for_each_user_before_their_input_arrives() {
 #[tokio::test(start_paused = true)]
 async fn single_sign_on_returns_to_a_screen_of_this_site() {
     let mut site = Site::new();
-    let header = |response: &str, start: &str| {
-        let line = response.lines().find_map(|line| line.strip_prefix(start));
-        line.and_then(|line| line.split(';').next()).unwrap_or_default().to_owned()
-    };
     for (next, expected) in [
         ("%2Fservices%2Fweb%2Flogs%3Fq%3Da%2520b", "/services/web/logs?q=a%20b"),
         ("//other.example", "//other.example"),
@@ -245,8 +290,9 @@ async fn single_sign_on_returns_to_a_screen_of_this_site() {
         assert!(site.request(&line, "", "").await.starts_with("HTTP/1.1 403"), "another browser");
         let finished =
             site.request(&line, &format!("Cookie: {}\n", header(&begun, "set-cookie: ")), "").await;
-        assert_eq!(header(&finished, "location: "), format!("https://ops.example{expected}"));
-        assert_eq!(header(&finished, "set-cookie: __Host-swarmd="), "from-0.0.0.0");
+        let (_, mask) = parts(&finished);
+        assert_eq!(header(&finished, "location: "), format!("https://ops.example{expected}#login={mask}"));
+        assert_eq!(token(&finished), "from-0.0.0.0");
     }
 }
 
@@ -258,14 +304,14 @@ async fn at_a_port_of_its_own_no_header_names_the_client() {
     {
         let headers = format!("Origin: https://{origin}\nX-Real-IP: 198.51.100.7\n");
         let response = site.request("POST /login/invitation", &headers, "valid").await;
-        assert_eq!(response.contains("__Host-swarmd=from-192.0.2.1;"), is_accepted, "{response}");
+        assert_eq!(token(&response) == "from-192.0.2.1", is_accepted, "{response}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_logout_removes_the_cookie_without_a_quorum() {
-    let response =
-        Site::new().request("POST /login/end", &format!("{OWN}Cookie: __Host-swarmd=early\n"), "").await;
+    let headers = format!("{OWN}Cookie: __Host-swarmd={}\n", hex::encode("early"));
+    let response = Site::new().request("POST /login/end", &headers, &zeros("early")).await;
     assert!(
         response.contains("__Host-swarmd=; Max-Age=0") && response.contains("not responding"),
         "{response}"

@@ -30,7 +30,7 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
             0 => INVITATION_LIFETIME,
             ms => Duration::from_millis(ms),
         };
-        let (token, proof) = super::new_token(None)?;
+        let (token, proof) = super::new_token(super::Use::Invitation, None)?;
         let invited = self.0.write(|draft, _| {
             let (expires, warnings) = login::invite(draft, &proof, &request.user, &rights, ttl)?;
             Ok((web::host(draft).unwrap_or_default().to_owned(), expires, warnings))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_identity::ca::Grant;
-use swarm_identity::login_token;
+use swarm_identity::login_token::{self, Use};
 use swarm_identity::role::Role;
 use swarm_manager_core::store::View;
 use swarm_manager_core::web::{login, sso};
@@ -72,7 +72,7 @@ impl v1::web_login_server::WebLogin for WebLoginApi {
         request: Request<v1::AuthenticateRequest>,
     ) -> Result<Response<v1::AuthenticateResponse>, Status> {
         let (shared, request) = (&self.shared, request.into_inner());
-        let proof = login_token::parse(&request.token).ok_or_else(ended)?;
+        let proof = login_token::parse(Use::Login, &request.token).ok_or_else(ended)?;
         if login::authenticate(&shared.state.view(), &proof, shared.now()).is_none() {
             // The login may have been committed a moment ago.
             shared.barrier().await?;
@@ -85,7 +85,7 @@ impl v1::web_login_server::WebLogin for WebLoginApi {
         request: Request<v1::LogOutRequest>,
     ) -> Result<Response<v1::LogOutResponse>, Status> {
         let shared = &self.shared;
-        let proof = login_token::parse(&request.get_ref().token).ok_or_else(ended)?;
+        let proof = login_token::parse(Use::Login, &request.get_ref().token).ok_or_else(ended)?;
         shared.barrier().await?;
         let view = shared.state.view();
         let user = &login::authenticate(&view, &proof, shared.now()).ok_or_else(ended)?.user;
@@ -121,12 +121,12 @@ fn new_login(token: String, lifetime: Duration) -> v1::NewLogin {
 
 async fn accept(shared: &Shared, token: &str, address: &str) -> Result<(String, v1::NewLogin), Status> {
     let refused = || Status::unauthenticated("the invitation was already used, has expired or was revoked");
-    let proof = login_token::parse(token)
+    let proof = login_token::parse(Use::Invitation, token)
         .ok_or_else(|| Status::unauthenticated("the link is incomplete: copy all of it"))?;
     shared.barrier().await?;
     let user =
         login::invitation(&shared.state.view(), &proof, shared.now()).ok_or_else(refused)?.user.clone();
-    let (token, next) = super::new_token(Some(&proof.id))?;
+    let (token, next) = super::new_token(Use::Login, Some(&proof.id))?;
     let accepted = shared.write(|draft, _| login::accept(draft, &proof, &next.digest, address));
     match author::as_web_user(&user, accepted).await {
         Ok(()) => Ok((user, new_login(token, INVITED_LIFETIME))),

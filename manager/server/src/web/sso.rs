@@ -72,7 +72,7 @@ impl SingleSignOn {
         let v1::FinishSsoRequest { secret, state, code, error, error_description, address: _ } = request;
         let callback = Callback { secret, state, code, error, error_description };
         let identity = provider.finish(&uri, &callback, shared.clock.wall()).await.map_err(for_user)?;
-        let ((token, proof), user) = (super::new_token(None)?, identity.name());
+        let ((token, proof), user) = (super::new_token(super::Use::Login, None)?, identity.name());
         let stored =
             shared.write(|draft, _| sso::log_in(draft, provider.settings(), &identity, &proof, address));
         author::as_web_user(&user, stored).await?;

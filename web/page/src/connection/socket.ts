@@ -48,7 +48,7 @@ export const socketState = signal<"connecting" | "open" | "closed" | "refused">(
 
 /** The server's reason for the last failed connection, if it gave one. */
 export const closeReason = signal("");
-/** True at the domain of `swarmctl ui enable`, where the login is a cookie. */
+/** True at the domain of `swarmctl ui enable`, where the login is a cookie and its mask. */
 export const isTeam = location.protocol === "https:";
 /** The token of an invitation that was opened in this tab. */
 export const invitation = signal("");
@@ -66,6 +66,10 @@ const REFUSED = 4001;
 const SILENCE_MS = 15_000;
 const RETRY_MS = 1000;
 const TOKEN = "swarmd-token";
+/** The part of a team's login that other ports of this host do not get: see web/src/team/mask.rs. */
+const MASK = "swarmd-mask";
+/** Precedes the mask after single sign-on. */
+const NEW_MASK = "#login=";
 
 interface Call {
   /** Bytes of incomplete messages. */
@@ -87,7 +91,13 @@ let lastCall = 0;
 let socket: WebSocket | undefined;
 let key = "";
 
+export const mask = () => localStorage.getItem(MASK) ?? "";
+
 export function connect(): void {
+  if (isTeam && location.hash.startsWith(NEW_MASK)) {
+    localStorage.setItem(MASK, location.hash.slice(NEW_MASK.length));
+    dropFragment();
+  }
   takeKey();
   open();
   // A new link was pasted into this tab, or opened in another one.
@@ -120,7 +130,8 @@ export function dropInvitation(): void {
 }
 
 /** Uses a new cookie. A tab without a login needs no reload for it, and so keeps its drafts. */
-export function adoptLogin(): void {
+export function adoptLogin(newMask: string): void {
+  localStorage.setItem(MASK, newMask);
   dropInvitation();
   if (socketState.value === "refused") open();
   else location.reload();
@@ -142,7 +153,8 @@ function open(): void {
     if (code !== REFUSED) setTimeout(open, RETRY_MS);
   };
   let watchdog = setTimeout(close, SILENCE_MS);
-  own.onopen = () => own.send(JSON.stringify({ key, token: localStorage.getItem(TOKEN) ?? "" }));
+  own.onopen = () =>
+    own.send(JSON.stringify({ key, token: localStorage.getItem(TOKEN) ?? "", mask: mask() }));
   own.onclose = (event) => close(event.code, event.reason);
   own.onmessage = ({ data }: MessageEvent<string | ArrayBuffer>) => {
     clearTimeout(watchdog);

@@ -4,7 +4,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { Command, FoldedCommands } from "../components/command";
-import { adoptLogin, dropInvitation, invitation, isTeam } from "../connection/socket";
+import { adoptLogin, dropInvitation, invitation, isTeam, mask } from "../connection/socket";
 import { download } from "../download";
 import { drafts } from "../state/stacks";
 
@@ -82,7 +82,7 @@ function TeamLogin() {
 }
 
 /** Sends a request that changes the cookie. Returns whether it has, and the server's message. */
-async function post(path: string, body = ""): Promise<{ isDone: boolean; message: string }> {
+async function post(path: string, body: string): Promise<{ isDone: boolean; message: string }> {
   try {
     // With the page's own policy, some browsers would not send the origin.
     const response = await fetch(path, { method: "POST", body, referrerPolicy: "same-origin" });
@@ -98,8 +98,8 @@ function Invitation({ token }: { token: string }) {
   const accept = async () => {
     isBusy.value = true;
     const { isDone, message } = await post("/login/invitation", token);
-    [error.value, isBusy.value] = [message, false];
-    if (isDone) adoptLogin();
+    [error.value, isBusy.value] = [isDone ? "" : message, false];
+    if (isDone) adoptLogin(message);
   };
   return (
     <Frame title={`You are invited to ${location.hostname}`}>
@@ -126,7 +126,7 @@ function Invitation({ token }: { token: string }) {
 export function LogOut() {
   const logOut = async () => {
     if (!confirm("Log out? If you were invited, you will need a new invitation.")) return;
-    const { isDone, message } = await post("/login/end");
+    const { isDone, message } = await post("/login/end", mask());
     if (message) alert(message);
     if (isDone) location.reload();
   };
