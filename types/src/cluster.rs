@@ -66,6 +66,8 @@ pub struct Cluster {
     pub revoked_admins: BTreeMap<NodeId, Timestamp>,
     /// Certificates of admins that are valid, by serial number.
     pub admin_certificates: BTreeMap<String, AdminCertificate>,
+    /// Access that the last restore has suspended.
+    pub suspension: Option<admin_certificate::Suspension>,
     /// Keys that open the cluster's backups.
     pub backup_keys: BackupKeys,
     /// True if a user has seen the newest backup key: otherwise no backup can be opened once the cluster is lost.

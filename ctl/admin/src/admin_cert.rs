@@ -34,10 +34,10 @@ pub(crate) const ENDPOINT_LINE: &str = "# swarm-endpoint: ";
              If the file has leaked: swarmctl admin-cert --revoke alice")]
 pub struct Args {
     /// Name of the user to issue the certificate to
-    #[arg(required_unless_present_any = ["revoke", "ls"])]
+    #[arg(required_unless_present_any = ["revoke", "confirm", "ls"])]
     name: Option<String>,
     /// Output file, readable only by you
-    #[arg(short, long, value_name = "FILE", required_unless_present_any = ["revoke", "docker", "ls"])]
+    #[arg(short, long, value_name = "FILE", required_unless_present_any = ["revoke", "confirm", "docker", "ls"])]
     output: Option<PathBuf>,
     /// Write the certificate for Docker clients to this directory instead: ca.pem, cert.pem and key.pem
     #[arg(long, value_name = "DIR", conflicts_with = "output")]
@@ -45,6 +45,10 @@ pub struct Args {
     /// Revoke all certificates issued for NAME so far, and close their open sessions
     #[arg(long, value_name = "NAME", conflicts_with_all = ["name", "output", "docker", "ttl"])]
     revoke: Option<String>,
+    /// After a restore of the cluster, accept the earlier certificates of these users again, including any that were revoked
+    /// after the backup
+    #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with_all = ["name", "output", "docker", "ttl", "revoke", "role", "ls"])]
+    confirm: Vec<String>,
     /// Validity period [default: same as node certificates]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = duration::parse)]
     ttl: Option<Duration>,
@@ -77,6 +81,9 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     }
     if let Some(name) = args.revoke {
         return revoke(name, globals).await;
+    }
+    if !args.confirm.is_empty() {
+        return confirm(args.confirm, globals).await;
     }
     let Some(name) = args.name else {
         return Err(Failure::Usage("a user name and an output file are required: NAME -o FILE".into()));
@@ -153,6 +160,22 @@ async fn revoke(name: String, globals: &Globals) -> Outcome {
     if let Some(warning) = before.ok().and_then(|before| unlisted(&name, &before)) {
         output::warnings(&[warning]);
     }
+    Ok(())
+}
+
+async fn confirm(names: Vec<String>, globals: &Globals) -> Outcome {
+    let request = UpdateClusterRequest { confirm_admins: names.clone(), ..UpdateClusterRequest::default() };
+    let answer = Client::connect(globals).await?.control().update_cluster(request).await?.into_inner();
+    let cluster = answer.cluster.unwrap_or_default();
+    for name in &names {
+        output::line(&format!("The certificates of {name} are accepted again."));
+    }
+    let unknown =
+        names.iter().filter(|name| cluster.admin_certificates.values().all(|one| one.name != **name));
+    let warning = |name| {
+        format!("the backup has no certificate for {name}: check the name, unless it was issued later")
+    };
+    output::warnings(&Vec::from_iter(unknown.map(warning)));
     Ok(())
 }
 

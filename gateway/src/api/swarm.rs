@@ -120,6 +120,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
         rotate_worker_token: call.is_on("rotateWorkerToken"),
         rotate_manager_token: call.is_on("rotateManagerToken"),
         revoke_admin: String::new(),
+        confirm_admins: Vec::new(),
         rotate_root: spec.force_rotate != stored.spec.force_rotate,
         rotate_unlock_key: call.is_on("rotateManagerUnlockKey"),
     };

@@ -13,7 +13,7 @@ use swarm_identity::tls::TlsIdentity;
 use swarm_manager_server::backup::{self, Loaded};
 use swarm_manager_server::restore::{
     MissingVolume, former_managers, missing_volumes, node_addrs, nodes_back, older_restrictions,
-    valid_certificates, workers,
+    suspended_access, workers,
 };
 use swarm_manager_server::{Peers, Restoring, Start};
 use swarm_proto::{Traffic, client, v1};
@@ -113,7 +113,7 @@ impl Node {
                 warnings: place
                     .warning
                     .into_iter()
-                    .chain(valid_certificates(&cluster, self.machine.clock.now()))
+                    .chain(suspended_access(&cluster, self.machine.clock.now()))
                     .chain(restrictions)
                     .collect(),
             }),

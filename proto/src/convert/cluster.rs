@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_types::alert::Alerts;
-use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
+use swarm_types::cluster::admin_certificate::{AdminCertificate, Suspension, Validity};
 use swarm_types::cluster::rebalancing::{FailedMove, Rebalancing};
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::NodeId;
@@ -27,6 +27,28 @@ pub(super) fn published_ports(text: &str) -> Result<PublishedPorts, Malformed> {
 
 pub(super) fn mode_origin(is_chosen: bool) -> ModeOrigin {
     if is_chosen { ModeOrigin::User } else { ModeOrigin::Default }
+}
+
+impl From<&Suspension> for v1::Suspension {
+    fn from(s: &Suspension) -> Self {
+        Self {
+            until_ms: s.until.0,
+            confirmed: s.confirmed.iter().map(ToString::to_string).collect(),
+            has_sso: s.has_sso,
+        }
+    }
+}
+
+impl TryFrom<v1::Suspension> for Suspension {
+    type Error = Malformed;
+    fn try_from(s: v1::Suspension) -> Result<Self, Malformed> {
+        let confirmed = s.confirmed.iter().map(|name| id(name, "suspension.confirmed"));
+        Ok(Self {
+            until: Timestamp(s.until_ms),
+            confirmed: confirmed.collect::<Result<_, _>>()?,
+            has_sso: s.has_sso,
+        })
+    }
 }
 
 impl From<&ClusterSpec> for v1::ClusterSpec {
@@ -129,6 +151,7 @@ impl From<&Cluster> for v1::Cluster {
             old_certs_until_ms: c.old_certs_until.0,
             removed_nodes: c.removed_nodes.iter().map(|(n, t)| (n.to_string(), t.0)).collect(),
             revoked_admins: c.revoked_admins.iter().map(|(n, t)| (n.to_string(), t.0)).collect(),
+            suspension: c.suspension.as_ref().map(Into::into),
             admin_certificates: c
                 .admin_certificates
                 .iter()
@@ -286,6 +309,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             old_certs_until: Timestamp(c.old_certs_until_ms),
             removed_nodes,
             revoked_admins,
+            suspension: c.suspension.map(TryInto::try_into).transpose()?,
             admin_certificates: certificates.collect::<Result<_, Malformed>>()?,
             next_root: c.next_root.map(TryInto::try_into).transpose()?,
             alerts: c.alerts.unwrap_or_default().into(),

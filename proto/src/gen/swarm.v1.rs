@@ -3180,6 +3180,9 @@ pub struct Cluster {
         ::prost::alloc::string::String,
         AdminCertificate,
     >,
+    /// Access that the last restore has suspended. Absent if there was none.
+    #[prost(message, optional, tag = "1630")]
+    pub suspension: ::core::option::Option<Suspension>,
     /// Present during a rotation of the root CA.
     #[prost(message, optional, tag = "14")]
     pub next_root: ::core::option::Option<NextRoot>,
@@ -3247,6 +3250,19 @@ pub struct WebAccess {
     /// ID and host names of the service for which the logins are valid.
     #[prost(string, tag = "4")]
     pub site: ::prost::alloc::string::String,
+}
+/// Access that waits for an admin's confirmation after a restore, because a backup knows no later revocations.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Suspension {
+    /// User certificates that were issued up to this time are rejected, unless their name is confirmed.
+    #[prost(uint64, tag = "1")]
+    pub until_ms: u64,
+    /// Names that were confirmed with `UpdateClusterRequest.confirm_admins`.
+    #[prost(string, repeated, tag = "2")]
+    pub confirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If true, single sign-on admits nobody until the next `SetSso`.
+    #[prost(bool, tag = "3")]
+    pub has_sso: bool,
 }
 /// An OpenID Connect provider.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6007,6 +6023,9 @@ pub struct UpdateClusterRequest {
     /// Name of a user whose existing certificates are revoked.
     #[prost(string, tag = "5")]
     pub revoke_admin: ::prost::alloc::string::String,
+    /// Names of users whose certificates from before a restore are accepted again. FAILED_PRECONDITION if there was no restore.
+    #[prost(string, repeated, tag = "1630")]
+    pub confirm_admins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Replaces the root CA. The new one takes effect when all nodes trust it.
     #[prost(bool, tag = "6")]
     pub rotate_root: bool,

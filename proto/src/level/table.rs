@@ -271,6 +271,7 @@ pub static TABLE: &[Row] = &[
     // 0.7.0. Without this, `strict` applies to adopted ports too, and `check` asks for a mode again.
     harmless(8, "ClusterSpec.published_ports_chosen"),
     value(8, "Port.host_ip", is_on_one_ip_version),
+    setting(8, "Cluster.suspension"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {

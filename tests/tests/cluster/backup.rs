@@ -8,7 +8,10 @@ use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Control, eventually, patient, service};
 use tonic::Status;
+use v1::control_client::ControlClient;
 use v1::restore_request::Message;
+
+use crate::rights::{connect, user};
 
 /// Returns the keys and a backup of the cluster, from the manager behind `control`.
 async fn backup(mut control: Control) -> (Vec<String>, Vec<u8>) {
@@ -257,4 +260,28 @@ async fn a_manager_makes_backups_by_itself() {
         if number == 2 { Ok(()) } else { Err(format!("{number} backups")) }
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_restore_suspends_certificates_until_their_name_is_confirmed() {
+    let mut cluster = reachable(1, 0).await;
+    let before = user(&cluster, "viewer").await;
+    let (keys, file) = backup(cluster.any().control()).await;
+    let after = user(&cluster, "viewer").await;
+    cluster.host_mut("m1").kill().await;
+    cluster.add("new").await;
+    let restored = restore(&cluster, "new", &keys, &file).await.unwrap();
+    let advice = restored.init.unwrap().warnings.concat();
+    assert!(advice.contains("swarmctl admin-cert --confirm alice"), "{advice}");
+    let list = async |credentials| {
+        let mut control = ControlClient::new(connect(&cluster, "new", credentials).await);
+        control.list_nodes(v1::ListNodesRequest {}).await.map(drop)
+    };
+    for credentials in [&before, &after] {
+        let refusal = list(credentials).await.unwrap_err();
+        assert!(refusal.message().contains("admin-cert --confirm alice"), "{refusal}");
+    }
+    let confirm = v1::UpdateClusterRequest { confirm_admins: vec!["alice".into()], ..Default::default() };
+    cluster.host("new").control().update_cluster(confirm).await.unwrap();
+    list(&before).await.unwrap();
 }

@@ -52,7 +52,7 @@ pub(crate) async fn user(cluster: &Cluster, rights: &str) -> Credentials {
     complete(key, &cluster.any().control().issue_admin_certificate(request).await.unwrap().into_inner())
 }
 
-async fn connect(cluster: &Cluster, manager: &str, credentials: &Credentials) -> Channel {
+pub(crate) async fn connect(cluster: &Cluster, manager: &str, credentials: &Credentials) -> Channel {
     let addr = cluster.host(manager).addr();
     wire::with_certificate(&addr, credentials.clone(), cluster.clock.clone()).await.unwrap()
 }

@@ -1,5 +1,6 @@
 //! Certificates with which admins control the cluster from other machines, and the times at which they are renewed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::id::NodeId;
@@ -25,6 +26,24 @@ pub struct AdminCertificate {
     pub renews: String,
     /// [Rights](crate::rights::Rights) as text, for the list; empty: those of an admin. Those in the certificate count.
     pub rights: String,
+}
+
+/// Access that a restore has suspended, because a backup knows no later revocations.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Suspension {
+    /// Certificates that were issued up to this time count only if their name is confirmed.
+    pub until: Timestamp,
+    /// Names that an admin has confirmed since.
+    pub confirmed: BTreeSet<NodeId>,
+    /// True until an admin has confirmed the rules and blocks of single sign-on.
+    pub has_sso: bool,
+}
+
+impl Suspension {
+    /// True if a certificate with this name and time of issue is refused.
+    pub fn applies(&self, name: &NodeId, issued: Timestamp) -> bool {
+        issued <= self.until && !self.confirmed.contains(name)
+    }
 }
 
 /// Time in which a certificate is valid.

@@ -7,6 +7,7 @@ use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::{level, system};
 use swarm_gateway_model::filter::Filters;
 use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
+use swarm_types::cluster::admin_certificate::Suspension;
 use swarm_types::time::Timestamp;
 
 pub const FILTERS: &[&str] = &["client", "name"];
@@ -22,13 +23,17 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
             level::UPGRADE_MANAGERS
         )));
     }
-    let all = answer.cluster.unwrap_or_default().admin_certificates;
-    output::text(&listing(all, &filters, system::now()).render(format)?);
+    let cluster = answer.cluster.unwrap_or_default();
+    let suspension = cluster.suspension.map(Suspension::try_from).transpose()?;
+    output::text(
+        &listing(cluster.admin_certificates, suspension.as_ref(), &filters, system::now()).render(format)?,
+    );
     Ok(())
 }
 
 fn listing(
     all: impl IntoIterator<Item = (String, AdminCertificate)>,
+    suspension: Option<&Suspension>,
     filters: &Filters,
     now: Timestamp,
 ) -> Listing {
@@ -41,6 +46,10 @@ fn listing(
     let mut all: Vec<_> = all.into_iter().filter(|(_, one)| fits(one)).collect();
     all.sort_by(|(_, a), (_, b)| (&a.name, a.expires_ms).cmp(&(&b.name, b.expires_ms)));
     let time = |ms| Timestamp(ms).to_string();
+    let is_suspended = |one: &AdminCertificate| {
+        let name = one.name.parse().unwrap_or_default();
+        suspension.is_some_and(|suspension| suspension.applies(&name, Timestamp(one.issued_ms)))
+    };
     Listing::of(&all)
         .column("Name", "NAME", |(_, one)| &one.name)
         .column("Client", "CLIENT", |(_, one)| client(one))
@@ -56,6 +65,7 @@ fn listing(
             },
         )
         .column("Rights", "RIGHTS", |(_, one)| if one.rights.is_empty() { "admin" } else { &one.rights })
+        .column("Status", "STATUS", |(_, one)| if is_suspended(one) { "unconfirmed" } else { "valid" })
         .field("Issued", |(_, one)| time(one.issued_ms))
         .field("Renewed", |(_, one)| !one.is_temporary && !one.is_for_docker)
         .field("Serial", |(serial, _)| serial)
@@ -80,16 +90,17 @@ mod tests {
             ("2".to_owned(), one("alice", 48, now.as_millis() - 7_200_000, false)),
             ("1".to_owned(), AdminCertificate { name: "gone".into(), ..Default::default() }),
         ];
+        let suspension = Suspension { confirmed: ["alice".into()].into(), ..Suspension::default() };
         let shown = |filter: &[&str], format: Option<&str>| {
             let filter: Vec<String> = filter.iter().map(ToString::to_string).collect();
             let filters = Filters::from_flags(&filter, FILTERS).unwrap();
             let format = Format { format: format.map(str::to_owned), quiet: false };
-            listing(all.clone(), &filters, now).render(&format).unwrap()
+            listing(all.clone(), Some(&suspension), &filters, now).render(&format).unwrap()
         };
         expect![[r#"
-            NAME      CLIENT     EXPIRES                    LAST USED     RIGHTS
-            alice     swarmctl   2026-09-23T14:13:20.000Z   2 hours ago   admin
-            ci        docker     2026-09-22T14:13:20.000Z   never         viewer
+            NAME      CLIENT     EXPIRES                    LAST USED     RIGHTS    STATUS
+            alice     swarmctl   2026-09-23T14:13:20.000Z   2 hours ago   admin     valid
+            ci        docker     2026-09-22T14:13:20.000Z   never         viewer    unconfirmed
         "#]]
         .assert_eq(&shown(&[], None));
         assert_eq!(shown(&["client=docker"], Some("{{.Name}} {{.Renewed}}")), "ci false\n");

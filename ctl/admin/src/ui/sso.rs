@@ -20,6 +20,8 @@ pub(super) enum SsoCommand {
         #[arg(long, value_parser = ["json"])]
         format: Option<String>,
     },
+    /// Admit users again after a restore of the cluster, with the rules and blocks of the backup
+    Confirm,
     /// Remove the provider, and end the logins of its users
     Rm,
     /// Let users log in again after `ui revoke`
@@ -77,6 +79,10 @@ pub(super) async fn run(command: SsoCommand, client: &Client) -> Outcome {
             show(client, false).await
         }
         SsoCommand::Show { format } => show(client, format.is_some()).await,
+        SsoCommand::Confirm => {
+            set(client, Some(Provider::default())).await?;
+            show(client, false).await
+        }
         SsoCommand::Rm => set(client, None).await,
         SsoCommand::Unblock { users } => {
             let mut several = Several::new();

@@ -1,7 +1,7 @@
 //! Restore: the changes that turn the state in a backup into that of a new cluster with one manager, on another machine.
 //!
 //! Reads:   the cluster, nodes, volumes.
-//! Writes:  Node: the new manager, roles and states of all others; `Cluster.restored_at`; Volume: `standby`, open operations.
+//! Writes:  Node: the new manager, roles and states of all others; `Cluster.restored_at`, `suspension`; Volume: `standby`, open operations.
 //! Never:   changes services, networks, secrets or tasks: nodes that still run go on with theirs.
 //! Start:   [`restore`], [`continue_alone`].
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::admin_certificate::Suspension;
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::node::{
     Availability, ManagerMembership, Node, NodeDescription, NodeReason, NodeState, NodeStatus, Role,
@@ -67,6 +68,10 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
     cluster.backup_key_shown = true;
     // Any of them may have been used or revoked since the backup.
     cluster.web.logins.clear();
+    let issued = cluster.admin_certificates.values().map(|one| one.validity.issued);
+    let until = issued.fold(draft.now(), Timestamp::max);
+    cluster.suspension =
+        Some(Suspension { until, has_sso: cluster.web.provider.is_some(), ..Suspension::default() });
     draft.put_cluster(cluster);
     node::promotion::keep_only(draft, &restoring.node);
     crate::volume::standby::restored::mark(draft);
@@ -219,26 +224,21 @@ pub fn nodes_back(view: &View, own: &NodeId) -> (usize, usize) {
     })
 }
 
-/// Returns the warnings about the user certificates that a cluster from a backup accepts: those that the backup knows, by name,
-/// and those that its CA has signed since.
-pub fn valid_certificates(cluster: &Cluster, now: Timestamp) -> Vec<String> {
+/// Returns the warnings about the access that a restore suspends, with the commands that confirm it.
+pub fn suspended_access(cluster: &Cluster, now: Timestamp) -> Vec<String> {
     let valid = cluster.admin_certificates.values().filter(|one| {
         let revoked = cluster.revoked_admins.get(&one.name);
         one.validity.expires >= now && revoked.is_none_or(|at| one.validity.issued > *at)
     });
-    let users: BTreeSet<String> = valid
-        .map(|one| format!("{} ({})", one.name, if one.rights.is_empty() { "admin" } else { &one.rights }))
-        .collect();
-    let known = (!users.is_empty()).then(|| {
-        format!(
-            "the certificates of these users are valid, even if they were revoked after the backup: {}. \
-             Revoke those again with `swarmctl admin-cert --revoke NAME`",
-            users.into_iter().collect::<Vec<_>>().join(", ")
-        )
-    });
-    let later = "user certificates that were issued after the backup are valid, even if they were revoked, and \
-                 cannot be listed. Revoke them by name, or invalidate all user certificates with `swarmctl ca --rotate`";
-    known.into_iter().chain([later.to_owned()]).collect()
+    let users: BTreeSet<&str> = valid.map(|one| one.name.as_str()).collect();
+    let names = if users.is_empty() { "NAME".to_owned() } else { Vec::from_iter(users).join(" ") };
+    let certificates = format!(
+        "no user certificate works until you confirm its name, because the backup knows no later revocations. Leave \
+         out the users whom you have revoked since, and run on a manager: swarmctl admin-cert --confirm {names}"
+    );
+    let sso = "single sign-on admits nobody until you have checked its rules and blocks with `swarmctl ui sso show`, \
+               and run: swarmctl ui sso confirm";
+    [certificates].into_iter().chain(cluster.web.provider.as_ref().map(|_| sso.to_owned())).collect()
 }
 
 /// Returns a warning if the state in a backup has ports or domains. Their later restrictions are unknown, so none can be named.
@@ -360,11 +360,11 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_names_the_users_whose_certificates_are_valid() {
+    fn a_restore_prints_the_command_that_confirms_its_users() {
         use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
         let mut cluster = Cluster::default();
-        let unlisted = valid_certificates(&cluster, Timestamp(50));
-        assert!(unlisted.len() == 1 && unlisted[0].contains("issued after the backup"), "{unlisted:?}");
+        let unlisted = suspended_access(&cluster, Timestamp(50));
+        assert!(unlisted.len() == 1 && unlisted[0].ends_with("admin-cert --confirm NAME"), "{unlisted:?}");
         for (name, rights, expires) in
             [("eve", "", 99), ("ci", "viewer", 99), ("old", "", 20), ("gone", "", 99)]
         {
@@ -374,13 +374,10 @@ mod tests {
             cluster.admin_certificates.insert(name.into(), one);
         }
         cluster.revoked_admins.insert("gone".into(), Timestamp(15));
-        let warnings = valid_certificates(&cluster, Timestamp(50));
-        assert_eq!(warnings.last(), unlisted.last());
-        let warning = &warnings[0];
-        assert!(
-            warning.contains(": ci (viewer), eve (admin). ") && warning.contains("--revoke"),
-            "{warning}"
-        );
+        cluster.web.provider = Some(swarm_types::web::sso::Provider::default());
+        let warnings = suspended_access(&cluster, Timestamp(50));
+        assert!(warnings[0].ends_with(": swarmctl admin-cert --confirm ci eve"), "{warnings:?}");
+        assert!(warnings[1].ends_with(": swarmctl ui sso confirm"), "{warnings:?}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Certificates of admins: which are valid, when they were last used, and which may be renewed.
 //!
 //! Reads:   the cluster.
-//! Writes:  Cluster.admin_certificates.
+//! Writes:  Cluster: `admin_certificates`, `suspension`.
 //! Never:   writes for each use; renews what was issued for a time of its own, or is revoked.
 //! Start:   [`issue`].
 
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
+use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 
 use super::{Denied, cluster};
@@ -62,6 +63,19 @@ pub fn renew(
         return denied("was already renewed from another copy of its file");
     }
     put(&mut cluster.admin_certificates, serial, next, draft.now());
+    draft.put_cluster(cluster);
+    Ok(())
+}
+
+/// Accepts the certificates again that a user had before the last restore. Revoked ones stay revoked.
+///
+/// # Errors
+/// Fails if the cluster was never restored.
+pub fn confirm(draft: &mut Draft, name: NodeId) -> Result<(), Denied> {
+    let mut cluster = cluster::get(draft)?;
+    let no_restore =
+        || Denied::Precondition("no certificate needs a confirmation: the cluster was not restored".into());
+    cluster.suspension.as_mut().ok_or_else(no_restore)?.confirmed.insert(name);
     draft.put_cluster(cluster);
     Ok(())
 }

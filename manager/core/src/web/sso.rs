@@ -78,6 +78,7 @@ pub fn set(draft: &mut Draft, provider: Option<&Provider>) -> Result<usize, Deni
     let meaning =
         |one: &Provider| Provider { client_secret: String::new(), roots_pem: String::new(), ..one.clone() };
     let now = draft.now();
+    end_suspension(draft)?;
     change(draft, |web| {
         let old = std::mem::replace(&mut web.provider, provider.cloned());
         if old.as_ref().map(meaning) == provider.map(meaning) {
@@ -97,6 +98,22 @@ pub fn set(draft: &mut Draft, provider: Option<&Provider>) -> Result<usize, Deni
     })
 }
 
+fn is_suspended(view: &View) -> bool {
+    view.cluster()
+        .and_then(|cluster| cluster.suspension.as_ref())
+        .is_some_and(|suspension| suspension.has_sso)
+}
+
+/// An admin who sets the provider has seen the rules and blocks that a restore has brought back.
+fn end_suspension(draft: &mut Draft) -> Result<(), Denied> {
+    if is_suspended(draft) {
+        let mut cluster = crate::control::cluster::get(draft)?;
+        cluster.suspension.iter_mut().for_each(|suspension| suspension.has_sso = false);
+        draft.put_cluster(cluster);
+    }
+    Ok(())
+}
+
 /// Stores the login of a user whom the provider has identified. `used`: its settings for that request.
 ///
 /// # Errors
@@ -112,6 +129,10 @@ pub fn log_in(
         return Err(Denied::Precondition(
             "the settings of single sign-on have just changed: try again".into(),
         ));
+    }
+    if is_suspended(draft) {
+        let why = "the cluster was restored from a backup: an admin must run `swarmctl ui sso confirm` first";
+        return Err(Denied::Precondition(why.into()));
     }
     let (user, now) = (identity.name(), draft.now());
     let rule = used.rule_for(identity).ok_or_else(|| no_rule(used, identity))?;

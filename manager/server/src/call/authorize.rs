@@ -146,10 +146,7 @@ pub fn check_certificate(peer: &Peer, members: &dyn Membership) -> Result<(), St
     }
     let issued = identity.not_before.plus(BACKDATE);
     if is_admin {
-        return match members.admin_revoked(&name).is_some_and(|at| issued <= at) {
-            true => Err(Status::permission_denied(format!("the certificate of admin {name} was revoked"))),
-            false => Ok(()),
-        };
+        return check_user(&name, issued, members);
     }
     if members.is_removed(&name) {
         let words = format!(
@@ -160,6 +157,24 @@ pub fn check_certificate(peer: &Peer, members: &dyn Membership) -> Result<(), St
         return Err(refused);
     }
     Ok(())
+}
+
+fn check_user(name: &NodeId, issued: Timestamp, members: &dyn Membership) -> Result<(), Status> {
+    if members.admin_revoked(name).is_some_and(|at| issued <= at) {
+        return Err(Status::permission_denied(format!("the certificate of admin {name} was revoked")));
+    }
+    let view = members.view();
+    match view
+        .cluster()
+        .and_then(|cluster| cluster.suspension.as_ref())
+        .is_some_and(|all| all.applies(name, issued))
+    {
+        true => Err(Status::permission_denied(format!(
+            "the certificate of {name} is suspended, because the cluster was restored from a backup: an admin must \
+             run `swarmctl admin-cert --confirm {name}` on a manager"
+        ))),
+        false => Ok(()),
+    }
 }
 
 fn refusal(peer: &Peer, path: &str) -> Status {

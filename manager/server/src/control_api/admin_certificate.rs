@@ -85,9 +85,11 @@ fn sign(
     ttl: Duration,
     csr: &[u8],
 ) -> Result<(v1::IssueAdminCertificateResponse, PeerIdentity), Status> {
-    // Times in certificates are in seconds: a certificate issued in the same second as a revocation would be revoked
-    // too.
-    let after = cluster.revoked_admins.get(&name).map(|revoked| revoked.plus(Duration::from_secs(1)));
+    // Times in certificates are in seconds: a certificate issued in the same second as a revocation or a restore would be
+    // refused too.
+    let suspended = cluster.suspension.as_ref().map(|suspension| suspension.until);
+    let refused_until = cluster.revoked_admins.get(&name).copied().max(suspended);
+    let after = refused_until.map(|until| until.plus(Duration::from_secs(1)));
     let now = shared.now().max(after.unwrap_or_default());
     let grant = Grant { node: name, role: Role::Admin, cluster: cluster.id, ttl, addr: None };
     let cert_pem = certificate::rotation::issue_with(cluster, csr, &grant, rights, now)?;

@@ -52,6 +52,8 @@ pub(super) async fn update(
         "" => None,
         name => Some(admin_name(name)?),
     };
+    let confirmed =
+        request.confirm_admins.iter().map(|name| admin_name(name)).collect::<Result<Vec<_>, _>>()?;
     let worker = request.rotate_worker_token.then(|| new_token(&cluster)).transpose()?;
     let manager = request.rotate_manager_token.then(|| new_token(&cluster)).transpose()?;
     let next =
@@ -64,6 +66,7 @@ pub(super) async fn update(
             if let Some(name) = revoked {
                 control::cluster::revoke_admin(draft, name)?;
             }
+            confirmed.iter().try_for_each(|name| control::admin_certificate::confirm(draft, *name))?;
             if let Some(next) = next.clone() {
                 control::cluster::rotate_root(draft, next)?;
             }

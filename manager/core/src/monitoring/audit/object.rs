@@ -139,6 +139,9 @@ pub(super) fn cluster(cluster: &Cluster, view: &View, is_by_user: bool) -> Field
     }
     fields.show("rebalance.requested", time(cluster.rebalancing.requested_at));
     fields.show("restored", time(cluster.restored_at));
+    for name in cluster.suspension.iter().flat_map(|suspension| &suspension.confirmed) {
+        fields.show(format!("confirmed.{name}"), "yes");
+    }
     fields
 }
 

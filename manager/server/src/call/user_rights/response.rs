@@ -258,6 +258,7 @@ impl Scope {
             |theirs: Rights| !theirs.stacks().is_empty() && theirs.stacks().is_subset(self.rights.stacks());
         cluster.admin_certificates.retain(|_, one| one.rights.parse::<Rights>().is_ok_and(is_near));
         cluster.revoked_admins.clear();
+        cluster.suspension = None;
     }
 }
 
