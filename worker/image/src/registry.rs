@@ -57,7 +57,7 @@ pub(crate) struct Registry<'a> {
     reference: &'a Reference,
     auth: Option<&'a RegistryAuth>,
     access: Access,
-    is_insecure: bool,
+    trust: trust::Trust,
     http: Mutex<Arc<Http>>,
 }
 
@@ -76,8 +76,8 @@ impl<'a> Registry<'a> {
         access: Access,
     ) -> Result<Self, PullError> {
         swarm_sys::tls::install_provider();
-        let is_insecure = trust::is_insecure(settings, reference.domain()).await;
-        let http = Http::new(settings, reference, (auth, access), (is_insecure, true));
+        let trust = trust::of(settings, reference.domain()).await;
+        let http = Http::new(settings, reference, (auth, access), (&trust, true));
         let http = http.map_err(|e| match missing_roots(&e) {
             Some(why) => {
                 PullError::Unreached { registry: reference.domain().to_owned(), why: why.to_owned() }
@@ -85,7 +85,7 @@ impl<'a> Registry<'a> {
             None => wrap(reference, "set up TLS", e.into()),
         })?;
         let http = Mutex::new(Arc::new(http));
-        Ok(Registry { settings, pauses, reference, auth, access, is_insecure, http })
+        Ok(Registry { settings, pauses, reference, auth, access, trust, http })
     }
 
     fn http(&self) -> Arc<Http> {
@@ -112,7 +112,7 @@ impl<'a> Registry<'a> {
         F: Future<Output = Result<T, Fault>>,
     {
         let mut tries = Tries::new(self.settings);
-        let mut may_be_plain = self.is_insecure;
+        let mut may_be_plain = self.trust.is_insecure();
         let patience = self.settings.first_answer.min(self.settings.stall);
         let end = Instant::now() + patience;
         // After a long wait, the error is returned at once, and the caller tries again.
@@ -240,7 +240,7 @@ impl<'a> Registry<'a> {
     }
 
     fn go_plain(&self) -> Result<(), PullError> {
-        let plain = Http::new(self.settings, self.reference, (self.auth, self.access), (true, false));
+        let plain = Http::new(self.settings, self.reference, (self.auth, self.access), (&self.trust, false));
         let plain = plain.map_err(|e| wrap(self.reference, "set up HTTP", e.into()))?;
         *self.http.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(plain);
         Ok(())

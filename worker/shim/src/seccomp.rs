@@ -263,7 +263,9 @@ mod tests {
         for allowed in [libc::AF_UNIX, libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK, libc::AF_PACKET] {
             assert_eq!(answer(&program, libc::SYS_socket, allowed.cast_unsigned()), ALLOW, "{allowed}");
         }
-        for refused in [libc::AF_ALG, libc::AF_VSOCK, 46, -1] {
+        let radio_and_retired =
+            [libc::AF_AX25, libc::AF_IPX, libc::AF_APPLETALK, libc::AF_NETROM, libc::AF_ROSE];
+        for refused in [libc::AF_ALG, libc::AF_VSOCK, 46, -1].into_iter().chain(radio_and_retired) {
             assert_eq!(answer(&program, libc::SYS_socket, refused.cast_unsigned()), EPERM, "{refused}");
         }
         assert_eq!(answer(&program, libc::SYS_clone, 17), ALLOW);

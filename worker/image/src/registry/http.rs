@@ -71,7 +71,7 @@ impl Http {
         settings: &RegistrySettings,
         reference: &Reference,
         (auth, access): (Option<&RegistryAuth>, Access),
-        (is_insecure, has_tls): (bool, bool),
+        (checks, has_tls): (&trust::Trust, bool),
     ) -> Result<Http, reqwest::Error> {
         let host = reference.domain();
         let own = trust::certificates(settings, host);
@@ -79,9 +79,13 @@ impl Http {
         for pem in settings.ca_pems.iter().chain(&own) {
             trusted.extend(Certificate::from_pem_bundle(pem)?);
         }
-        let client = Client::builder()
+        let builder = match checks {
+            trust::Trust::At(addrs) => Client::builder().resolve_to_addrs(trust::without_port(host), addrs),
+            trust::Trust::Verified | trust::Trust::Named => Client::builder(),
+        };
+        let client = builder
             .tls_certs_merge(trusted)
-            .tls_danger_accept_invalid_certs(is_insecure)
+            .tls_danger_accept_invalid_certs(checks.is_insecure())
             .connect_timeout(settings.connect())
             .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")))
             .build()?;

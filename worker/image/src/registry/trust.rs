@@ -2,25 +2,52 @@
 //! Docker: `--insecure-registry` and `/etc/docker/certs.d`.
 
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
 use super::RegistrySettings;
 
-/// True for loopback addresses and for entries of the settings: a host, with its port if it has one, or a network.
-pub(super) async fn is_insecure(settings: &RegistrySettings, host: &str) -> bool {
+/// Checks of a registry's identity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// It needs TLS with a trusted certificate.
+    Verified,
+    /// It is exempt by its name.
+    Named,
+    /// All of its addresses are exempt. Connections must use these, because the next DNS answer may have others.
+    At(Vec<SocketAddr>),
+}
+
+impl Trust {
+    pub(super) fn is_insecure(&self) -> bool {
+        *self != Trust::Verified
+    }
+
+    /// One address outside of the networks is enough to keep the checks (CVE-2026-92543).
+    fn of_addresses(addrs: Vec<IpAddr>, networks: &[IpNet]) -> Trust {
+        let is_exempt = |addr: &IpAddr| networks.iter().any(|network| network.contains(addr));
+        match !addrs.is_empty() && addrs.iter().all(is_exempt) {
+            // The port is that of the URL.
+            true => Trust::At(addrs.into_iter().map(|addr| (addr, 0).into()).collect()),
+            false => Trust::Verified,
+        }
+    }
+}
+
+/// Exempts loopback addresses and the entries of the settings: a host, with its port if it has one, or a network.
+pub(super) async fn of(settings: &RegistrySettings, host: &str) -> Trust {
     let is_plain_mirror = |mirror: &String| mirror.starts_with("http://") && bare(mirror) == host;
     if is_loopback(host)
         || settings.insecure_registries.iter().any(|named| bare(named) == host)
         || settings.mirrors.iter().any(is_plain_mirror)
     {
-        return true;
+        return Trust::Named;
     }
     let networks: Vec<IpNet> =
         settings.insecure_registries.iter().filter_map(|named| bare(named).parse().ok()).collect();
     if networks.is_empty() {
-        return false;
+        return Trust::Verified;
     }
     let name = without_port(host);
     let addrs: Vec<IpAddr> = match name.parse() {
@@ -31,7 +58,7 @@ pub(super) async fn is_insecure(settings: &RegistrySettings, host: &str) -> bool
             Ok(Err(_)) | Err(_) => Vec::new(),
         },
     };
-    addrs.iter().any(|addr| networks.iter().any(|network| network.contains(addr)))
+    Trust::of_addresses(addrs, &networks)
 }
 
 /// Returns the certificates that are trusted only for this host: `HOST[:PORT]/*.crt`.
@@ -72,7 +99,7 @@ pub(super) fn bare(named: &str) -> &str {
     named.strip_suffix('/').unwrap_or(named)
 }
 
-fn without_port(host: &str) -> &str {
+pub(super) fn without_port(host: &str) -> &str {
     match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((six, _)) => six,
         None => host.split(':').next().unwrap_or(host),
@@ -107,16 +134,29 @@ mod tests {
             "old.lab",
             "[fd00::1]:5000",
         ] {
-            assert!(is_insecure(&settings, yes).await, "{yes}");
+            assert!(of(&settings, yes).await.is_insecure(), "{yes}");
         }
         let none = RegistrySettings::default();
         for no in
             ["127.evil.com", "localhost.evil.com:1", "10.0.0.1:5000", "docker.io", "[::2]:1", "reg.lab:5000"]
         {
-            assert!(!is_insecure(&none, no).await, "{no}");
+            assert!(!of(&none, no).await.is_insecure(), "{no}");
         }
         for no in ["11.0.0.1", "[fe80::1]:1"] {
-            assert!(!is_insecure(&settings, no).await, "{no}");
+            assert!(!of(&settings, no).await.is_insecure(), "{no}");
         }
+    }
+
+    #[test]
+    fn a_network_exempts_a_name_only_with_all_its_addresses() {
+        let of = |addrs: &[[u8; 4]]| {
+            Trust::of_addresses(
+                addrs.iter().copied().map(IpAddr::from).collect(),
+                &["10.0.0.0/8".parse().unwrap()],
+            )
+        };
+        assert_eq!(of(&[[10, 0, 0, 1]]), Trust::At(vec![([10, 0, 0, 1], 0).into()]));
+        assert_eq!(of(&[[192, 0, 2, 1], [10, 0, 0, 1]]), Trust::Verified);
+        assert_eq!(of(&[]), Trust::Verified);
     }
 }

@@ -183,6 +183,8 @@ pub enum Field {
     CtTargetPort,
     CtMark,
     Mark,
+    /// Owner of the socket that has sent the packet (`meta skuid`). No rule on it matches without a socket in this namespace.
+    SocketUser,
     /// `fib daddr type`; local is 2.
     FibDestinationType,
     /// Output device of the route to the destination (`fib daddr oifname`).

@@ -128,7 +128,7 @@ impl Host<'_> {
             .set("overlays", &[Field::Vni], vnis(false))
             .map("vxlan", &[Field::Vni], MapElements::Verdicts(verdicts.collect()))
             .chain("c_raw", filter(HookPoint::Prerouting, FIRST, self.raw(version)))
-            .chain("c_raw_out", filter(HookPoint::Output, RAW, vec![self.untracked()]))
+            .chain("c_raw_out", filter(HookPoint::Output, RAW, self.output()))
             .chain("c_in", filter(HookPoint::Input, RAW, self.input(version, entry.is_some())))
             .chain("c_fwd", filter(HookPoint::Forward, FILTER, self.forward(version, entry.is_some())))
             .chain("c_last", filter(HookPoint::Postrouting, LAST, self.last()));
@@ -189,6 +189,21 @@ impl Host<'_> {
         }
         rules.push(self.untracked());
         rules
+    }
+
+    /// Returns the rules for packets from this host. Its programs must not send frames into the networks, which the receiver would
+    /// take for the kernel's (CVE-2026-92542). The identifier alone does not show such a frame: with `UDP_SEGMENT`, one packet
+    /// here becomes several datagrams.
+    fn output(&self) -> Vec<Rule> {
+        let ours = Statement::InSet(vec![Field::Vni], Compare::Is, "overlays".into());
+        let ways = [Statement::is(Field::Oifname, TUNNEL), Statement::is(Field::Oifname, "lo"), ours];
+        let rule = |way| {
+            // No user has this number.
+            let of_socket = Statement::not(Field::SocketUser, u32::MAX);
+            Rule::new([self.vxlan(), vec![of_socket, way, Statement::Verdict(Verdict::Drop)]].concat())
+                .comment("forged: from a program of this host")
+        };
+        ways.map(rule).into_iter().chain([self.untracked()]).collect()
     }
 
     /// Excludes the networks' VXLAN packets from connection tracking. Their source port is a hash of the inner

@@ -39,8 +39,9 @@ pub(super) const NEWEST: u32 = 466;
 
 /// Address families that are refused for `socket`: the kernel's cryptography (`AF_ALG`, 38), through which
 /// programs have written to files that they could only read (CVE-2026-31431); the hypervisor (`AF_VSOCK`,
-/// 40); and unused protocols whose code is rarely reviewed: DECnet, Econet, ATM, IrDA, WANPIPE, ISDN, CAIF.
-pub(super) const REFUSED_FAMILIES: &[u32] = &[12, 19, 20, 23, 25, 34, 37, 38, 40];
+/// 40); and unused protocols whose code is rarely reviewed: AX.25, IPX, AppleTalk, NET/ROM, ROSE, DECnet, Econet, ATM,
+/// IrDA, WANPIPE, ISDN, CAIF.
+pub(super) const REFUSED_FAMILIES: &[u32] = &[3, 4, 5, 6, 11, 12, 19, 20, 23, 25, 34, 37, 38, 40];
 /// First address family that did not exist when the list above was made.
 pub(super) const FIRST_UNKNOWN_FAMILY: u32 = 46;
 

@@ -60,6 +60,7 @@ pub(crate) fn shape(field: Field) -> Shape {
         Field::CtTargetPort => (2, kind::PORT, false, CtOf(ct::SOURCE_PORT, 1)),
         Field::CtMark => (4, kind::MARK, true, Ct(ct::MARK)),
         Field::Mark => (4, kind::MARK, true, Meta(meta::MARK)),
+        Field::SocketUser => (4, kind::USER, true, Meta(meta::SKUID)),
         Field::FibDestinationType => (4, kind::FIB_TYPE, true, Fib(fib::TYPE)),
         Field::FibDestinationDevice => (NAME_BYTES, kind::NAME, true, Fib(fib::DEVICE_NAME)),
         Field::Vni => (3, kind::INTEGER, false, Payload(Header::Transport, 12)),

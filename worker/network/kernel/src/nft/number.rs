@@ -46,6 +46,7 @@ pub(crate) mod kind {
     pub(crate) const ICMP_TYPE: u32 = 14;
     pub(crate) const TCP_FLAG: u32 = 15;
     pub(crate) const MARK: u32 = 19;
+    pub(crate) const USER: u32 = 24;
     pub(crate) const CT_STATE: u32 = 26;
     pub(crate) const CT_DIRECTION: u32 = 27;
     pub(crate) const CT_STATUS: u32 = 28;
@@ -63,6 +64,7 @@ pub(crate) mod meta {
     pub(crate) const IIFNAME: u32 = 6;
     pub(crate) const OIFNAME: u32 = 7;
     pub(crate) const IIFTYPE: u32 = 8;
+    pub(crate) const SKUID: u32 = 10;
     pub(crate) const NFPROTO: u32 = 15;
     pub(crate) const L4PROTO: u32 = 16;
     pub(crate) const IIFKIND: u32 = 26;

@@ -249,6 +249,11 @@ fn a_segment_beyond_the_window_ends_no_connection() {
     }
 }
 
+/// Removes the rules that keep the programs of a host from sending what only its kernel may.
+fn let_programs_forge(lab: &Lab, host: &str) {
+    lab.sh(&format!("ip netns exec {} nft flush chain ip sw_host c_raw_out", lab.ns(host)));
+}
+
 /// Packets that a task sends to another node's VXLAN port would arrive there with the address of its own node.
 #[test]
 fn tasks_do_not_get_into_networks_of_other_nodes() {
@@ -267,6 +272,7 @@ fn tasks_do_not_get_into_networks_of_other_nodes() {
     let mac = vtep_mac(4100, 3).0;
     let forged = |data: &[u8]| vxlan(4100, mac, [10, 0, 5, 12], [10, 0, 5, 13], 7, data);
     lab.send("t1", "10.255.0.11", "10.200.0.3", 4789, forged(b"from a task"));
+    let_programs_forge(&lab, "h2");
     lab.send("h2", "10.200.0.2", "10.200.0.3", 4789, forged(b"from a node"));
     assert_eq!(received.all(), ["from a node"]);
 }
@@ -282,7 +288,9 @@ fn forged_and_spoofed_packets_are_dropped() {
     let forged = |data: &[u8]| vxlan(4097, mac, [10, 0, 1, 13], [10, 0, 1, 11], 7, data);
     lab.send("c", CLIENT[0], "10.200.0.1", 4789, forged(b"from outside"));
     lab.send("c", CLIENT[1], "fd53:200::1", 4789, forged(b"from outside"));
+    lab.send("h2", "10.200.0.2", "10.200.0.1", 4789, forged(b"from a program"));
     // The same bytes do arrive from a node's address: only the address was wrong.
+    let_programs_forge(&lab, "h2");
     lab.send("h2", "10.200.0.2", "10.200.0.1", 4789, forged(b"from a node"));
     assert_eq!(received.all(), ["from a node"]);
     // The task uses another address of its network, towards a task on its own node and on another node.
@@ -365,6 +373,8 @@ fn an_encrypted_network_uses_the_tunnel_or_nothing() {
     let forged = |data: &[u8]| vxlan(4100, mac, [10, 0, 4, 13], [10, 0, 4, 11], 7, data);
     let received = lab.capture("x1", "10.0.4.11", 7, "through");
     lab.send("c", CLIENT[0], "10.200.0.1", 4789, forged(b"around"));
+    lab.send("h2", "240.83.0.2", "240.83.0.1", 4789, forged(b"from a program"));
+    let_programs_forge(&lab, "h2");
     lab.send("h2", "240.83.0.2", "240.83.0.1", 4789, forged(b"through"));
     assert_eq!(received.all(), ["through"]);
     let before = seen();

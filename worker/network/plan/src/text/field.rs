@@ -33,6 +33,7 @@ impl Field {
             Field::CtTargetPort => "ct reply proto-src",
             Field::CtMark => "ct mark",
             Field::Mark => "meta mark",
+            Field::SocketUser => "meta skuid",
             Field::FibDestinationType => "fib daddr type",
             Field::FibDestinationDevice => "fib daddr oifname",
             Field::Vni => "@th,96,24",
