@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
 use swarm_ctl_base::client::Client;
 use swarm_proto::v1::{GetServiceRequest, ListNodesRequest, NodeEntry};
 use swarm_types::network::endpoint::Port;
-use swarm_types::network::published_ports::ClosedPorts;
 use swarm_types::network::set::NetworkProblem;
 
 /// Maximum number of tasks that are listed by name, because all tasks of a service usually have the same problem.
@@ -19,37 +17,18 @@ pub(crate) async fn warnings(client: &Client, service: &str) -> Vec<String> {
     // Ignores errors, because the service itself was started successfully.
     let answer = client.control().list_nodes(ListNodesRequest {}).await;
     let nodes = answer.map(|answer| answer.into_inner().nodes).unwrap_or_default();
-    said(&nodes, service, &published(client, service).await)
-}
-
-/// Returns warnings about several services: tasks that do not listen on a target port, and ports that a firewall closes.
-pub(crate) async fn of_services(client: &Client, services: &[String]) -> Vec<String> {
-    let answer = client.control().list_nodes(ListNodesRequest {}).await;
-    let nodes = answer.map(|answer| answer.into_inner().nodes).unwrap_or_default();
-    let problems = problems(&nodes);
-    let mut warnings: Vec<String> =
-        services.iter().flat_map(|service| of_tasks(&problems, service)).collect();
-    if problems.iter().any(|problem| ClosedPorts::of(problem).is_some()) {
-        let ports = join_all(services.iter().map(|service| published(client, service))).await;
-        warnings.extend(closed(&nodes, &ports.concat()));
-    }
-    warnings
-}
-
-/// Returns the ports of a service, with the numbers that the managers have chosen.
-async fn published(client: &Client, service: &str) -> Vec<Port> {
     let request = GetServiceRequest { reference: service.to_owned() };
     let found = client.control().get_service(request).await.ok().and_then(|found| found.into_inner().entry);
     let endpoint = found.and_then(|entry| entry.service?.endpoint).unwrap_or_default();
-    endpoint.ports.into_iter().filter_map(|port| Port::try_from(port).ok()).collect()
+    let ports = endpoint.ports.into_iter().filter_map(|port| Port::try_from(port).ok());
+    said(&nodes, service, &ports.collect::<Vec<_>>())
 }
 
-/// Returns the rules to add for those of the ports that the default policy of a node closes.
-fn closed(nodes: &[NodeEntry], ports: &[Port]) -> Vec<String> {
-    let is_own = |problem: &NetworkProblem| {
-        ClosedPorts::of(problem).is_some_and(|closed| ports.iter().any(|port| closed.contains(port)))
-    };
-    by_nodes(nodes, is_own, |problem| format!("{}: {}", problem.subject, problem.text))
+/// Returns warnings about the tasks of several services that do not listen on a target port.
+pub(crate) async fn of_services(client: &Client, services: &[String]) -> Vec<String> {
+    let answer = client.control().list_nodes(ListNodesRequest {}).await;
+    let problems = problems(&answer.map(|answer| answer.into_inner().nodes).unwrap_or_default());
+    services.iter().flat_map(|service| of_tasks(&problems, service)).collect()
 }
 
 /// Returns the problems of all nodes.
@@ -78,7 +57,7 @@ fn said(nodes: &[NodeEntry], service: &str, ports: &[Port]) -> Vec<String> {
     };
     let taken = by_nodes(nodes, is_taken, |problem| format!("{}: {}", problem.subject, problem.text));
     let firewalls = by_nodes(nodes, |problem| problem.subject == "firewall", |problem| problem.text.clone());
-    [of_tasks(&problems(nodes), service), taken, closed(nodes, ports), firewalls].concat()
+    [of_tasks(&problems(nodes), service), taken, firewalls].concat()
 }
 
 /// Returns warnings about problems of nodes, with the names of the nodes. Many nodes often have the same ones.
