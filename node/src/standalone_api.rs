@@ -63,7 +63,8 @@ impl v1::standalone_server::Standalone for StandaloneApi {
         if *userns == Userns::Unset {
             *userns = Userns::of_setting(self.node.has_user_namespaces());
         }
-        let warnings = self.containers.unsupported(&container);
+        let mut warnings = self.containers.unsupported(&container);
+        warnings.extend(self.containers.closed_ports(&container).await);
         let container_id = self.containers.create(container).await?;
         Ok(Response::new(v1::CreateContainerResponse { container_id, warnings }))
     }

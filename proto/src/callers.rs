@@ -197,6 +197,7 @@ pub const ROLES: &[(&str, &[Caller])] = &[
     ("/swarm.v1.NodeApi/ReadLogs", USERS),
     ("/swarm.v1.NodeApi/CheckOwnNetworks", USERS),
     ("/swarm.v1.NodeApi/CheckFirewall", USERS),
+    ("/swarm.v1.NodeApi/FindClosedPorts", USERS),
     ("/swarm.v1.NodeApi/ListOwnImages", USERS),
     ("/swarm.v1.NodeApi/ListServedDomains", USERS),
     ("/swarm.v1.NodeApi/ReadRequests", USERS),

@@ -132,6 +132,7 @@ pub const RIGHTS: &[(&str, Right, InStacks)] = &[
     ("/swarm.v1.NodeApi/GetMachineState", View, Refused),
     ("/swarm.v1.NodeApi/CheckOwnNetworks", View, Refused),
     ("/swarm.v1.NodeApi/CheckFirewall", View, Refused),
+    ("/swarm.v1.NodeApi/FindClosedPorts", View, Open),
     ("/swarm.v1.NodeApi/ListServedDomains", View, Refused),
     ("/swarm.v1.NodeApi/FindImage", Operate, Open),
     ("/swarm.v1.NodeApi/SignalTaskContainer", Operate, Refused),

@@ -15441,6 +15441,16 @@ pub struct ReadLogsResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindClosedPortsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub ports: ::prost::alloc::vec::Vec<Port>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindClosedPortsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckFirewallRequest {
     #[prost(message, repeated, tag = "1")]
     pub ports: ::prost::alloc::vec::Vec<CheckedPort>,
@@ -18392,6 +18402,31 @@ pub mod node_api_client {
                 .insert(GrpcMethod::new("swarm.v1.NodeApi", "CheckFirewall"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the rules that the host's firewall needs for these ports, which need not be published yet.
+        pub async fn find_closed_ports(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindClosedPortsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindClosedPortsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.NodeApi/FindClosedPorts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.NodeApi", "FindClosedPorts"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the images on this node.
         pub async fn list_own_images(
             &mut self,
@@ -19173,6 +19208,14 @@ pub mod node_api_server {
             request: tonic::Request<super::CheckFirewallRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckFirewallResponse>,
+            tonic::Status,
+        >;
+        /// Returns the rules that the host's firewall needs for these ports, which need not be published yet.
+        async fn find_closed_ports(
+            &self,
+            request: tonic::Request<super::FindClosedPortsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindClosedPortsResponse>,
             tonic::Status,
         >;
         /// Lists the images on this node.
@@ -21705,6 +21748,51 @@ pub mod node_api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckFirewallSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.NodeApi/FindClosedPorts" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindClosedPortsSvc<T: NodeApi>(pub Arc<T>);
+                    impl<
+                        T: NodeApi,
+                    > tonic::server::UnaryService<super::FindClosedPortsRequest>
+                    for FindClosedPortsSvc<T> {
+                        type Response = super::FindClosedPortsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindClosedPortsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeApi>::find_closed_ports(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindClosedPortsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -70,7 +70,7 @@ fn a_default_deny_policy_closes_published_ports_and_commands_print_the_rule() {
     assert!(h.ctl("m1", "check").out.contains("closed port 5432/tcp"));
     sh(&h, "m1", &rule(5432));
     until("the port to open", || is_reached(&h, "client", &at(5432)));
-    assert_eq!(advice("service update -q --publish-add 6379:80 db"), [rule(6379)]);
+    assert_eq!(advice("service update -d --publish-add 6379:80 db"), [rule(6379)]);
     assert_eq!(advice(&format!("run -d --name alone -p 9000:80 {SERVER}")), [rule(9000)]);
     h.ok("m1", "rm -f alone");
     h.ok("m1", "service rm db");
@@ -85,7 +85,7 @@ const PRIVATE_PAGE: &str = "--init demo:1 sh -c 'mkdir /w; hostname > /w/who; \
 #[test]
 fn a_wildcard_is_of_one_ip_version_and_a_relayed_client_is_not_private() {
     let h = Hosts::up(1, 0);
-    let (v4, v6) = (addr(&h, "m1"), format!("[{}]", h.cluster.hosts()[0].address6));
+    let (v4, v6) = (addr(&h, "m1").to_string(), format!("[{}]", h.cluster.hosts()[0].address6));
     let ports = |first: u16| format!("-p {first}:80 -p 0.0.0.0:{}:80 -p [::]:{}:80", first + 1, first + 2);
     h.ok("m1", &format!("service create -d --name web {} {PRIVATE_PAGE}", ports(8080)));
     h.ok("m1", &format!("run -d --name alone {} {PRIVATE_PAGE}", ports(9090)));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use super::endpoint::{Port, Protocol};
+use super::endpoint::Protocol;
 use super::set::NetworkProblem;
 use crate::text::port;
 
@@ -56,12 +56,6 @@ impl ClosedPorts {
     /// Returns the report about these ports.
     pub fn report(&self, text: String) -> NetworkProblem {
         NetworkProblem { subject: format!("{CLOSED_PORT}{self}"), text, target: None }
-    }
-
-    /// True if a published port is one of them. No firewall closes one on a loopback address.
-    pub fn contains(&self, port: &Port) -> bool {
-        let is_local = port.host_ip.is_some_and(|ip| ip.is_loopback());
-        port.protocol == self.protocol && self.numbers.contains(&port.published) && !is_local
     }
 }
 

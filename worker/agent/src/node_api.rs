@@ -273,6 +273,13 @@ impl NodeApiService for NodeApi {
         networks::check_firewall(self.executor.networks(), r.into_inner()).await.map(Response::new)
     }
 
+    async fn find_closed_ports(
+        &self,
+        r: Request<v1::FindClosedPortsRequest>,
+    ) -> Result<Response<v1::FindClosedPortsResponse>, Status> {
+        networks::closed_ports(self.executor.networks(), r.into_inner()).await.map(Response::new)
+    }
+
     async fn list_served_domains(
         &self,
         _: Request<v1::ListServedDomainsRequest>,

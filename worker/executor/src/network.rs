@@ -56,6 +56,10 @@ pub trait NetworkService: Send + Sync {
     fn check_firewall(&self, _: FirewallCheck) -> BoxFuture<'_, Result<Vec<FirewallChange>, ExecError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
+    /// Returns the rules to add for those of the ports that the default policy of the host closes, or would close.
+    fn closed_ports(&self, _: Vec<Port>) -> BoxFuture<'_, Result<Vec<NetworkProblem>, ExecError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
     /// Returns the MAC address of another machine in this node's subnet that has an address.
     fn probe_address(&self, _: IpAddr) -> BoxFuture<'_, Result<Option<String>, ExecError>> {
         Box::pin(std::future::ready(Err(no_networks())))

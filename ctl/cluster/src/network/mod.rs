@@ -1,6 +1,7 @@
 //! `swarmctl network …`: manages networks.
 
 mod check;
+pub(crate) mod closed_port;
 mod connect;
 mod create;
 mod disconnect;

@@ -87,6 +87,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     output::warnings(&Vec::from_iter(warning));
     let wait = Wait { is_new: true, ..Wait::default() };
     progress::follow(client, &answer.service_id, &args.wait, wait).await?;
+    if !spec.endpoint.ports.is_empty() {
+        network::closed_port::warn(client, &[&answer.service_id], &[]).await;
+    }
     if !args.wait.detach {
         if !spec.task.container.mounts.is_empty() {
             anonymous::print_for(client, &name).await;

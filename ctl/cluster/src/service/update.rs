@@ -185,6 +185,7 @@ async fn follow(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait
 }
 
 async fn warn_of_tasks(client: &Client, before: &Service, flags: &WaitFlags) {
+    network::closed_port::warn(client, &[before.id.as_str()], &network::closed_port::ports_of(before)).await;
     if !flags.detach {
         anonymous::print_for(client, before.id.as_str()).await;
         output::warnings(&network::unanswered::warnings(client, &before.spec.annotations.name).await);

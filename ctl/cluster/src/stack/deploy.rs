@@ -101,6 +101,9 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                     Box::pin(super::rollback::advise(&args.stack, client)).await;
                 }
                 result?;
+                if !args.dry_run {
+                    network::closed_port::warn(client, &with_new_ports(&prepared.plan), &[]).await;
+                }
                 if !args.wait.detach && !args.dry_run {
                     let (names, old) = (new_names(&prepared.plan), old_domains(&prepared.plan));
                     domain::served::wait(client, &names, &old, args.wait.quiet).await;
@@ -222,6 +225,21 @@ fn new_names(plan: &Plan) -> BTreeSet<String> {
         _ => None,
     };
     plan.steps.iter().filter_map(name).collect()
+}
+
+/// Returns the names of the services whose published ports a plan sets or changes.
+fn with_new_ports(plan: &Plan) -> Vec<&str> {
+    let changed = plan.steps.iter().filter_map(|step| match step {
+        Step::CreateService(service) => Some(&service.spec),
+        Step::UpdateService { old, new, .. } if old.spec.endpoint.ports != new.spec.endpoint.ports => {
+            Some(&new.spec)
+        }
+        _ => None,
+    });
+    changed
+        .filter(|spec| !spec.endpoint.ports.is_empty())
+        .map(|spec| spec.annotations.name.as_str())
+        .collect()
 }
 
 /// Returns the domains that updated services had before.

@@ -39,6 +39,17 @@ pub(super) async fn check(
     })
 }
 
+/// Answers `NodeApi.FindClosedPorts`.
+pub(super) async fn closed_ports(
+    networks: &dyn NetworkService,
+    request: v1::FindClosedPortsRequest,
+) -> Result<v1::FindClosedPortsResponse, Status> {
+    let ports = request.ports.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
+    let ports = ports.map_err(|e| Status::invalid_argument(format!("find closed ports: {e}")))?;
+    let problems = networks.closed_ports(ports).await.map_err(status)?;
+    Ok(v1::FindClosedPortsResponse { problems: problems.iter().map(Into::into).collect() })
+}
+
 /// Answers `NodeApi.CheckFirewall`.
 pub(super) async fn check_firewall(
     networks: &dyn NetworkService,

@@ -13,6 +13,17 @@ use swarm_worker_executor::Connect;
 use super::{Refusal, StandaloneContainers};
 
 impl StandaloneContainers {
+    /// Returns a warning for each port of a new container that the host's firewall closes, with the rule to add.
+    pub async fn closed_ports(&self, container: &super::Container) -> Vec<String> {
+        let ports = container.task.spec.host_ports.clone();
+        if ports.is_empty() {
+            return Vec::new();
+        }
+        // Only advice: `swarmctl check` reports rules that cannot be read.
+        let closed = self.shared.executor.networks().closed_ports(ports).await.unwrap_or_default();
+        closed.iter().map(|problem| format!("{}: {}", problem.subject, problem.text)).collect()
+    }
+
     /// Connects a container to a network: immediately if it runs, and at each start.
     ///
     /// # Errors

@@ -157,6 +157,7 @@ impl Engine {
         match command {
             Command::Apply(plan, reply) => drop(reply.send(self.apply(*plan))),
             Command::Check(place, reply) => drop(reply.send(self.check(place))),
+            Command::ClosedPorts(ports, reply) => drop(reply.send(self.closed_ports(&ports))),
             Command::CheckFirewall(check, reply) => drop(reply.send(self.check_firewall(&check))),
             Command::Namespace(place, reply) => {
                 let file = self.netns(place).and_then(|netns| netns.file.try_clone());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
 use swarm_sys::netlink::Socket;
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::{NetworkDifference, NetworkProblem};
 use swarm_worker_network_plan::kernel::{Place, Plan};
@@ -147,6 +148,17 @@ impl Kernel {
         self.handle.send(Command::CheckFirewall(check, reply))?;
         let changes = answer.await.map_err(|_| KernelError::Stopped)?;
         changes.map_err(|e| KernelError::Query("read the host's firewall rules".into(), e))
+    }
+
+    /// Returns the rules to add for those of the ports that the default policy of the host closes, or would close.
+    ///
+    /// # Errors
+    /// The addresses of the host cannot be read, or the thread has ended.
+    pub async fn closed_ports(&self, ports: Vec<Port>) -> Result<Vec<NetworkProblem>, KernelError> {
+        let (reply, answer) = oneshot::channel();
+        self.handle.send(Command::ClosedPorts(ports, reply))?;
+        let closed = answer.await.map_err(|_| KernelError::Stopped)?;
+        closed.map_err(|e| KernelError::Query("read the host's addresses".into(), e))
     }
 
     /// Returns the current problems, sorted by subject: failed changes, full tables of connections, other firewalls that

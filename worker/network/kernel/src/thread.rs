@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{Place, Plan};
@@ -22,6 +23,7 @@ pub(crate) enum Command {
     Apply(Box<Plan>, oneshot::Sender<Applied>),
     Check(Option<Place>, oneshot::Sender<Result<Vec<Difference>, KernelError>>),
     CheckFirewall(FirewallCheck, oneshot::Sender<io::Result<Vec<FirewallChange>>>),
+    ClosedPorts(Vec<Port>, oneshot::Sender<io::Result<Vec<NetworkProblem>>>),
     Namespace(Place, oneshot::Sender<io::Result<File>>),
     Count(Place, IpAddr, oneshot::Sender<io::Result<Connections>>),
 }

@@ -294,6 +294,7 @@ impl Engine {
             }
             Command::Check(network, done) => waiting.push(Waiting::Check(network, done)),
             Command::CheckFirewall(check, done) => waiting.push(Waiting::CheckFirewall(check, done)),
+            Command::ClosedPorts(ports, done) => waiting.push(Waiting::ClosedPorts(ports, done)),
             Command::StartRelays(id, service, done) => waiting.push(Waiting::StartRelays(id, service, done)),
             Command::Connect(container, done) => self.connect(container, done),
             Command::Disconnect(network, container, done) => match self.disconnect(&network, &container) {
@@ -324,7 +325,13 @@ impl Engine {
     /// do without reading the host again.
     async fn pass_for(&mut self, waiting: &[Waiting]) {
         let is_query = |w: &Waiting| {
-            matches!(w, Waiting::Check(..) | Waiting::CheckFirewall(..) | Waiting::StartRelays(..))
+            matches!(
+                w,
+                Waiting::Check(..)
+                    | Waiting::CheckFirewall(..)
+                    | Waiting::ClosedPorts(..)
+                    | Waiting::StartRelays(..)
+            )
         };
         if waiting.iter().all(is_query) {
             return;

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use swarm_sys::essential;
 use swarm_types::domain::Domain;
 use swarm_types::id::{IdSource, NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::node_network::{NodeNetworks, bridge};
 use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
@@ -172,6 +173,10 @@ impl NetworkService for DataPlane {
 
     fn check(&self, network: Option<NetworkId>) -> BoxFuture<'_, Result<Vec<NetworkDifference>, ExecError>> {
         Box::pin(async move { self.run(|reply| Command::Check(network, reply)).await? })
+    }
+
+    fn closed_ports(&self, ports: Vec<Port>) -> BoxFuture<'_, Result<Vec<NetworkProblem>, ExecError>> {
+        Box::pin(async move { self.run(|reply| Command::ClosedPorts(ports, reply)).await? })
     }
 
     fn check_firewall(&self, check: FirewallCheck) -> BoxFuture<'_, Result<Vec<FirewallChange>, ExecError>> {

@@ -308,7 +308,7 @@ mod tests {
         ListVerdicts PreviewNodeLoss ListAddresses \
         PreviewNodeLeave GetBackupTarget ListVolumeBackups ListVolumeSnapshots Info ListOwnImages ListChangedFiles ReadLog \
         ReadLogs ReadRequests GetUsage GetUsageHistory GetDiskUsage GetMachineState CheckOwnNetworks \
-        CheckFirewall WaitContainer";
+        CheckFirewall FindClosedPorts WaitContainer";
 
     #[test]
     fn every_call_of_viewers_has_a_rule_or_needs_none() {

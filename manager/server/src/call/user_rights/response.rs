@@ -7,7 +7,7 @@ use prost::Message;
 use swarm_manager_core::control::stack_limit::{self, Kind};
 use swarm_proto::v1;
 use swarm_types::data::DataKind;
-use swarm_types::network::published_ports::ClosedPorts;
+use swarm_types::meta::Labels;
 use swarm_types::rights::Rights;
 use tonic::Status;
 use tonic::body::Body;
@@ -27,9 +27,11 @@ pub(super) fn filter(rpc: &str) -> Option<Filter> {
         "Control/GetCluster" => |s, m| {
             edit(m, |r: &mut v1::GetClusterResponse| r.cluster.iter_mut().for_each(|one| s.trim_cluster(one)))
         },
-        "Control/ListNodes" => |s, m| edit(m, |r: &mut v1::ListNodesResponse| trim_entries(s, &mut r.nodes)),
+        "Control/ListNodes" => {
+            |_, m| edit(m, |r: &mut v1::ListNodesResponse| r.nodes.iter_mut().for_each(trim_entry))
+        }
         "Control/GetNode" => {
-            |s, m| edit(m, |r: &mut v1::GetNodeResponse| trim_entries(s, r.entry.as_mut_slice()))
+            |_, m| edit(m, |r: &mut v1::GetNodeResponse| r.entry.iter_mut().for_each(trim_entry))
         }
         "Control/ListServices" => |s, m| {
             edit(m, |r: &mut v1::ListServicesResponse| {
@@ -157,19 +159,9 @@ fn event(scope: &Scope, bytes: Bytes) -> Option<Vec<u8>> {
     is_visible.then(|| message.encode_to_vec())
 }
 
-/// Keeps only the reports that a firewall closes a port of the user's stacks: a deploy prints them.
-fn trim_entries(scope: &Scope, entries: &mut [v1::NodeEntry]) {
-    let view = scope.view();
-    let own = view.services().filter(|service| scope.rights.owns(&service.spec.annotations.labels));
-    let ports: Vec<_> = own.flat_map(|service| &service.endpoint.ports).collect();
-    let is_own = |problem: &v1::NetworkProblem| {
-        let closed = ClosedPorts::of(&problem.clone().into());
-        closed.is_some_and(|closed| ports.iter().any(|port| closed.contains(port)))
-    };
-    for entry in entries {
-        entry.network_problems.retain(is_own);
-        entry.node.iter_mut().for_each(trim_node);
-    }
+fn trim_entry(entry: &mut v1::NodeEntry) {
+    entry.network_problems.clear();
+    entry.node.iter_mut().for_each(trim_node);
 }
 
 /// Removes the names of containers and volumes.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::epoll::{EpollEvent, EpollTimeout};
 use swarm_types::defaults::DATA_PATH_PORT;
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::kernel::{LinkKind, Place};
@@ -69,6 +70,11 @@ impl Engine {
     pub(super) fn check_firewall(&mut self, check: &FirewallCheck) -> io::Result<Vec<FirewallChange>> {
         let host = self.namespaces.get_mut(&Place::Host).ok_or(io::ErrorKind::NotFound)?;
         probe::compare(host, &self.home, &self.host_rules, check)
+    }
+
+    pub(super) fn closed_ports(&mut self, ports: &[Port]) -> io::Result<Vec<NetworkProblem>> {
+        let host = self.namespaces.get_mut(&Place::Host).ok_or(io::ErrorKind::NotFound)?;
+        self.host_rules.closed_ports(host, &self.home, ports)
     }
 
     /// Returns the tokens of the sockets that have notifications; none if that is not known.

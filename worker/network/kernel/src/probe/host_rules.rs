@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use swarm_types::cluster::adoption::AdoptedPort;
-use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
+use swarm_types::network::endpoint;
+use swarm_types::network::published_ports::{ClosedPorts, ModeOrigin, PublishedPorts};
 use swarm_types::network::rule_name::HOST_TABLE;
 use swarm_types::network::set::NetworkProblem;
 use swarm_worker_network_plan::address::protocol_number;
@@ -102,6 +103,45 @@ impl HostRules {
         tables.retain(|table| table.name != TABLE);
         tables.extend(self.tables.iter().cloned());
         true
+    }
+
+    /// Returns the reports about those of the ports that the default policy closes, whether they are published or not.
+    pub(crate) fn closed_ports(
+        &self,
+        netns: &mut Netns,
+        home: &File,
+        ports: &[endpoint::Port],
+    ) -> io::Result<Vec<NetworkProblem>> {
+        // A user may have changed the rules just before, and the tables follow only at the next update.
+        let mut fresh = HostRules::default();
+        let is_known = self.is_current && !netns.others_changed;
+        if !is_known {
+            fresh.read(netns, home)?;
+        }
+        let rules = if is_known { &self.rules } else { &fresh.rules };
+        if rules.is_empty() || self.setting != PublishedPorts::Strict {
+            return Ok(Vec::new());
+        }
+        let ports = ports.iter().flat_map(|port| self.of_each_family(port)).collect();
+        let mut host = Host { setting: self.setting, origin: self.origin, ports, ..Host::default() };
+        add_devices(netns, &mut host)?;
+        let mut problems = default_policy::problems(rules, &host);
+        problems.retain(|problem| ClosedPorts::of(problem).is_some());
+        Ok(problems)
+    }
+
+    /// Returns a port for each version of IP on which other hosts can reach it.
+    fn of_each_family(&self, port: &endpoint::Port) -> impl Iterator<Item = Port> {
+        let is_adopted =
+            self.adopted.iter().any(|one| (one.protocol, one.number) == (port.protocol, port.published));
+        let is_open = |family: &Family| {
+            let is_meant = |ip: IpAddr| !ip.is_loopback() && ip.is_ipv4() == (*family == Family::Ip);
+            port.published != 0 && port.host_ip.is_none_or(is_meant)
+        };
+        let (protocol, number, address) =
+            (protocol_number(port.protocol), port.published, port.single_addr());
+        let families = [Family::Ip, Family::Ip6].into_iter().filter(is_open);
+        families.map(move |family| Port { family, protocol, number, address, is_adopted })
     }
 
     /// Makes the rules in `DOCKER-USER` take effect before the first packet is forwarded to a container.

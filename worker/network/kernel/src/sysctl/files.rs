@@ -17,7 +17,8 @@ pub(crate) fn configured(root: &Path, keys: &[&str]) -> Option<String> {
 }
 
 fn paths(root: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = DIRECTORIES.iter().filter_map(|name| fs::read_dir(root.join(name)).ok()).flatten().flatten();
+    let entries =
+        DIRECTORIES.iter().filter_map(|name| fs::read_dir(root.join(name)).ok()).flatten().flatten();
     let mut by_name: BTreeMap<_, _> = entries.map(|entry| (entry.file_name(), entry.path())).collect();
     by_name.retain(|_, path| path.extension().is_some_and(|extension| extension == "conf"));
     by_name.into_values().chain(LAST_FILES.map(|name| root.join(name)))

@@ -31,7 +31,10 @@ impl Lab {
             host.at(Place::Host, &format!("ip link add eth{n} type veth peer name eth0 netns {name}"));
             host.at(Place::Host, &addrs(&format!("eth{n}"), 1));
             other.at(Place::Host, &addrs("eth0", 2));
-            other.at(Place::Host, &format!("ip route add default via 192.168.{n}.1; ip route add default via fd00:{n}::1"));
+            other.at(
+                Place::Host,
+                &format!("ip route add default via 192.168.{n}.1; ip route add default via fd00:{n}::1"),
+            );
         }
         host.at(Place::Host, OFF);
         Self { host, public, _private: private }
@@ -58,7 +61,8 @@ impl Lab {
 const OFF: &str = "sysctl -qw net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0";
 
 fn with_containers() -> Plan {
-    let sysctls = Version::BOTH.map(|version| (forwarding::sysctl(version).to_owned(), "1".to_owned())).into();
+    let sysctls =
+        Version::BOTH.map(|version| (forwarding::sysctl(version).to_owned(), "1".to_owned())).into();
     plan(vec![(Place::Host, Namespace { sysctls, ..Namespace::default() })])
 }
 

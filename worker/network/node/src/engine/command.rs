@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use swarm_sys::error::chain;
 use swarm_types::id::{NetworkId, ServiceId, TaskId};
+use swarm_types::network::endpoint::Port;
 use swarm_types::network::firewall_check::{FirewallChange, FirewallCheck};
-use swarm_types::network::set::{NetworkDifference, NetworkSet};
+use swarm_types::network::set::{NetworkDifference, NetworkProblem, NetworkSet};
 use swarm_types::network::{Attachment, AttachmentSpec, NetworkConfig, NetworkSpec};
 use swarm_types::time::Timestamp;
 use swarm_worker_executor::Refusal;
@@ -30,6 +31,7 @@ pub(crate) enum Command {
     KeepOnly(BTreeSet<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
     CheckFirewall(FirewallCheck, Done<Vec<FirewallChange>>),
+    ClosedPorts(Vec<Port>, Done<Vec<NetworkProblem>>),
     StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Connect(Connect, Done<Connected>),
     /// Name or id of the network (empty: all networks), and of the container.
@@ -60,6 +62,7 @@ pub(super) enum Waiting {
     Kept(Vec<TaskId>, Done<()>),
     Check(Option<NetworkId>, Done<Vec<NetworkDifference>>),
     CheckFirewall(FirewallCheck, Done<Vec<FirewallChange>>),
+    ClosedPorts(Vec<Port>, Done<Vec<NetworkProblem>>),
     StartRelays(TaskId, ServiceId, oneshot::Sender<()>),
     Done(Done<()>),
 }
@@ -98,6 +101,10 @@ impl Engine {
             Waiting::CheckFirewall(check, done) => {
                 let changes = self.kernel.check_firewall(check).await;
                 drop(done.send(changes.map_err(|e| ExecError::Temporary(chain(&e)))));
+            }
+            Waiting::ClosedPorts(ports, done) => {
+                let closed = self.kernel.closed_ports(ports).await;
+                drop(done.send(closed.map_err(|e| ExecError::Temporary(chain(&e)))));
             }
             Waiting::StartRelays(id, service, done) => {
                 self.start_relays(id, service).await;
