@@ -66,6 +66,8 @@ pub struct Cluster {
     pub revoked_admins: BTreeMap<NodeId, Timestamp>,
     /// Certificates of admins that are valid, by serial number.
     pub admin_certificates: BTreeMap<String, AdminCertificate>,
+    /// Operators who keep their host access when they get a new certificate or invitation, although the last one has ended.
+    pub host_operators: BTreeSet<String>,
     /// Access that the last restore has suspended.
     pub suspension: Option<admin_certificate::Suspension>,
     /// Keys that open the cluster's backups.

@@ -1,7 +1,7 @@
-//! Rights of a user: a role, and the stacks to which it is limited.
+//! Rights of a user: a role, and its limits.
 //!
-//! Submodule: `redact.rs`. In other crates: `proto/src/rights.rs`, `manager/core/src/control/stack_limit.rs`,
-//! `manager/server/src/call/user_rights.rs`.
+//! Submodule: `redact.rs`. In other crates: `proto/src/rights.rs`, `manager/core/src/control/stack_limit.rs` and
+//! `host_limit.rs`, `manager/server/src/call/user_rights.rs`.
 
 pub mod redact;
 
@@ -13,11 +13,14 @@ use crate::meta::{Labels, STACK_LABEL};
 
 /// [Level](crate::container::CONTAINER_LEVEL) of the managers that enforce rights.
 pub const LEVEL: u32 = 3;
+/// The same for operators without host access.
+pub const NO_HOST_LEVEL: u32 = 8;
 /// Most stacks of one user.
 const MOST_STACKS: usize = 32;
 /// Most characters of a stack's name.
 const LONGEST_STACK: usize = 63;
 const NO_EXEC: &str = "no-exec";
+const NO_HOST: &str = "no-host";
 const STACK: &str = "stack=";
 
 /// Role of a user.
@@ -67,11 +70,13 @@ pub enum Right {
     Admin,
 }
 
-/// Rights of a user; by default all. As text: `operator,no-exec,stack=shop`.
+/// Rights of a user; by default all. As text: `operator,no-exec,stack=shop`, or `operator,no-host`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Rights {
     role: UserRole,
     no_exec: bool,
+    /// Only for an operator of the whole cluster: one of stacks never has host access.
+    no_host: bool,
     stacks: BTreeSet<String>,
 }
 
@@ -93,6 +98,9 @@ pub enum RightsError {
     /// An admin has a limit.
     #[error("an admin can lift any limit by issuing another certificate: choose the role operator or viewer")]
     LimitedAdmin,
+    /// Host access is requested for a user who cannot have it.
+    #[error("--host-access is only for operators who are not limited to stacks")]
+    HostAccess,
 }
 
 impl Rights {
@@ -110,7 +118,28 @@ impl Rights {
         if let Some(name) = stacks.iter().find(|name| !is_stack(name)) {
             return Err(RightsError::Stack(name.clone()));
         }
-        Ok(Rights { role, no_exec: no_exec && role == UserRole::Operator, stacks })
+        Ok(Rights { role, no_exec: no_exec && role == UserRole::Operator, no_host: false, stacks })
+    }
+
+    /// Returns these rights without host access, unless they are an admin's.
+    #[must_use]
+    pub fn without_host_access(self) -> Rights {
+        Rights { no_host: self.role == UserRole::Operator && self.stacks.is_empty(), ..self }
+    }
+
+    /// True if the user may run containers that reach their hosts, and can so become an admin.
+    pub fn has_host_access(&self) -> bool {
+        self.role != UserRole::Viewer && self.stacks.is_empty() && !self.no_host
+    }
+
+    /// True for an operator with host access.
+    pub fn is_host_operator(&self) -> bool {
+        self.role == UserRole::Operator && self.has_host_access()
+    }
+
+    /// True for an operator of the whole cluster without host access.
+    pub fn is_kept_from_hosts(&self) -> bool {
+        self.no_host
     }
 
     /// Returns the rights of a viewer of the whole cluster.
@@ -133,7 +162,8 @@ impl Rights {
         let role = self.is_limited().then(|| format!(" --role {}", self.role.as_str()));
         let no_exec = self.no_exec.then(|| format!(" --{NO_EXEC}"));
         let stacks = self.stacks.iter().map(|stack| format!(" --stack {stack}"));
-        role.into_iter().chain(no_exec).chain(stacks).collect()
+        let host = self.is_host_operator().then(|| " --host-access".to_owned());
+        role.into_iter().chain(no_exec).chain(host).chain(stacks).collect()
     }
 
     /// True if the role has this right.
@@ -151,13 +181,8 @@ impl Rights {
         labels.get(STACK_LABEL).is_some_and(|stack| self.stacks.contains(stack))
     }
 
-    /// True if a volume belongs to one of the stacks. One without the label, as a mount creates it, does by its name.
-    pub fn owns_volume(&self, name: &str, labels: &Labels) -> bool {
-        if labels.contains_key(STACK_LABEL) { self.owns(labels) } else { self.owns_name(name) }
-    }
-
     /// True if a name begins with one of the stacks and `_`, as the names that a stack file makes.
-    pub fn owns_name(&self, name: &str) -> bool {
+    pub fn is_prefix_of(&self, name: &str) -> bool {
         self.stacks
             .iter()
             .any(|stack| name.strip_prefix(stack.as_str()).is_some_and(|rest| rest.starts_with('_')))
@@ -175,6 +200,9 @@ impl fmt::Display for Rights {
         if self.no_exec {
             write!(f, ",{NO_EXEC}")?;
         }
+        if self.no_host {
+            write!(f, ",{NO_HOST}")?;
+        }
         self.stacks.iter().try_for_each(|stack| write!(f, ",{STACK}{stack}"))
     }
 }
@@ -185,17 +213,24 @@ impl FromStr for Rights {
     fn from_str(text: &str) -> Result<Self, RightsError> {
         let mut words = text.split(',');
         let role: UserRole = words.next().unwrap_or_default().parse()?;
-        let (mut no_exec, mut stacks) = (false, BTreeSet::new());
+        let (mut no_exec, mut no_host, mut stacks) = (false, false, BTreeSet::new());
         for word in words {
             if let Some(stack) = word.strip_prefix(STACK) {
                 stacks.insert(stack.to_owned());
             } else if word == NO_EXEC {
                 no_exec = true;
+            } else if word == NO_HOST {
+                no_host = true;
             } else {
                 return Err(RightsError::Limit(word.to_owned()));
             }
         }
-        Rights::new(role, no_exec, stacks)
+        let rights = Rights::new(role, no_exec, stacks)?;
+        match (no_host, role) {
+            (true, UserRole::Admin) => Err(RightsError::LimitedAdmin),
+            (true, UserRole::Operator | UserRole::Viewer) => Ok(rights.without_host_access()),
+            (false, _) => Ok(rights),
+        }
     }
 }
 
@@ -228,6 +263,7 @@ mod tests {
             "viewer,stack=",
             "viewer,stack=a/b",
             "admin,no-exec",
+            "admin,no-host",
             "admin,stack=a",
         ] {
             assert!(text.parse::<Rights>().is_err(), "{text}");
@@ -239,23 +275,18 @@ mod tests {
         let rights: Rights = "operator,stack=shop,no-exec".parse().unwrap();
         assert_eq!(rights.flags(), " --role operator --no-exec --stack shop");
         assert_eq!(Rights::default().flags(), "");
-    }
-
-    #[test]
-    fn the_label_counts_before_the_name() {
-        let rights: Rights = "viewer,stack=shop".parse().unwrap();
-        let of = |stack: &str| Labels::from([(STACK_LABEL.to_owned(), stack.to_owned())]);
-        assert!(rights.owns_volume("data", &of("shop")));
-        assert!(rights.owns_volume("shop_data", &Labels::new()));
-        assert!(!rights.owns_volume("shop_data", &of("blog")));
-        assert!(!rights.owns_volume("shopping_data", &Labels::new()));
+        let flags = |text: &str| text.parse::<Rights>().unwrap().flags();
+        assert_eq!(
+            ["operator", "operator,no-host"].map(flags),
+            [" --role operator --host-access", " --role operator"]
+        );
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(50), ..ProptestConfig::default() })]
         #[test]
         fn rights_that_are_read_are_the_same_after_writing(
-            text in "(viewer|operator|admin|x)(,no-exec|,stack=[a-c_=/ ]{0,3}|,x){0,4}"
+            text in "(viewer|operator|admin|x)(,no-exec|,no-host|,stack=[a-c_=/ ]{0,3}|,x){0,4}"
         ) {
             if let Ok(rights) = text.parse::<Rights>() {
                 prop_assert_eq!(rights.stacks().is_empty(), !text.contains(STACK));

@@ -14,7 +14,7 @@ use swarm_proto::v1::{
     UpdateClusterRequest,
 };
 use swarm_sys::error::chain;
-use swarm_types::rights::{LEVEL, Rights, UserRole};
+use swarm_types::rights::{LEVEL, NO_HOST_LEVEL, Rights, RightsError, UserRole};
 
 pub use ls::FILTERS;
 use swarm_ctl_base::client::Client;
@@ -62,7 +62,11 @@ pub struct Args {
     /// Deny an operator `exec`, `cp` and `port-forward`, which can expose secrets
     #[arg(long, requires = "role")]
     no_exec: bool,
-    /// List the issued certificates, with their expiry and last use
+    /// Allow an operator bind mounts, privileges and other access to hosts, with which they can become an admin. A name that has this
+    /// access keeps it
+    #[arg(long, requires = "role", conflicts_with = "stack")]
+    host_access: bool,
+    /// List the issued certificates, with their expiry, last use and host access
     #[arg(long, conflicts_with_all = ["name", "output", "docker", "revoke", "ttl"])]
     ls: bool,
     /// With --ls: only certificates that match: client (swarmctl or docker) or name
@@ -91,23 +95,25 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let role = args.role.as_deref().map_or(Ok(UserRole::Admin), str::parse);
     let rights = role.and_then(|role| Rights::new(role, args.no_exec, args.stack.into_iter().collect()));
     let rights = rights.map_err(|e| Failure::Usage(e.to_string()))?;
+    check_host_access(args.host_access, [&rights])?;
     let ttl_ms = args.ttl.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX));
     let request = IssueAdminCertificateRequest {
         name,
         ttl_ms,
         for_docker: args.docker.is_some(),
         rights: rights.to_string(),
+        host_access: args.host_access,
         ..Default::default()
     };
     let client = Client::connect(globals).await?;
     if rights.is_limited() {
-        check_managers(&client).await?;
+        let is_kept_from_hosts = rights.is_host_operator() && !args.host_access;
+        check_managers(&client, if is_kept_from_hosts { NO_HOST_LEVEL } else { LEVEL }).await?;
     }
     let (credentials, addrs) = issue(request, &client).await?;
-    if !credentials.identity().is_ok_and(|identity| identity.rights == rights) {
-        return Err(too_old("the leader"));
-    }
-    let grants = grants(&rights);
+    let issued = credentials.identity().map(|identity| identity.rights).ok();
+    let issued = issued.filter(|issued| issued.clone().without_host_access() == rights.without_host_access());
+    let grants = grants(&issued.ok_or_else(|| too_old("the leader"))?);
     match (args.output, args.docker) {
         (Some(file), _) => write(&credentials, &addrs, &file, &grants),
         (None, Some(dir)) => write_for_docker(&credentials, &addrs, &dir, &grants),
@@ -115,12 +121,20 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     }
 }
 
-/// Fails if a manager is of a release without roles. As the leader, it would issue and list the certificate of an admin.
-async fn check_managers(client: &Client) -> Outcome {
+/// Fails if `--host-access` is given, and applies to none of these rights.
+pub(crate) fn check_host_access<'a>(is_given: bool, rights: impl IntoIterator<Item = &'a Rights>) -> Outcome {
+    match is_given && !rights.into_iter().any(Rights::has_host_access) {
+        true => Err(Failure::Usage(RightsError::HostAccess.to_string())),
+        false => Ok(()),
+    }
+}
+
+/// Fails if a manager is below the level of a limit. As the leader, it would issue and list a certificate without it.
+async fn check_managers(client: &Client, level: u32) -> Outcome {
     let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
     let managers = nodes.into_iter().filter(|entry| entry.manager.is_some());
     let mut descriptions = managers.filter_map(|entry| entry.node?.description);
-    match descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < LEVEL) {
+    match descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < level) {
         Some(old) => Err(too_old(&format!("manager {}", old.hostname))),
         None => Ok(()),
     }
@@ -128,13 +142,15 @@ async fn check_managers(client: &Client) -> Outcome {
 
 fn too_old(manager: &str) -> Failure {
     Failure::Refused(format!(
-        "create a certificate with a role: {manager} runs a release that does not support roles: {}",
+        "create a certificate with a role: {manager} runs a release that does not support these permissions: {}",
         level::UPGRADE_MANAGERS
     ))
 }
 
 fn grants(rights: &Rights) -> String {
-    if rights.is_limited() {
+    if rights.is_host_operator() {
+        format!("the permissions `{rights}` with host access")
+    } else if rights.is_limited() {
         format!("the permissions `{rights}`")
     } else {
         "full control of the cluster".into()

@@ -14,6 +14,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
+use swarm_types::rights::Rights;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -72,4 +73,13 @@ fn program() -> std::process::Command {
     let mut program = std::process::Command::new("/proc/self/exe");
     program.arg0("swarmctl").env_clear().env(output::message::VARIABLE, "1");
     program
+}
+
+/// Checks `--host-access` for these rights. Without it, an operator needs managers that apply the limit.
+async fn check_host_access(client: &Client, is_given: bool, rights: &[&Rights]) -> Outcome {
+    crate::admin_cert::check_host_access(is_given, rights.iter().copied())?;
+    if !is_given && rights.iter().any(|rights| rights.is_host_operator()) {
+        enable::managers(client, swarm_types::rights::NO_HOST_LEVEL).await?;
+    }
+    Ok(())
 }

@@ -171,7 +171,7 @@ fn chunks(pieces: impl Stream<Item = Bytes> + Send + 'static) -> impl Stream<Ite
 
 pub(crate) async fn load(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     check_node(daemon, call, "load").await?;
-    let pieces = chunks(call.pieces()).map(|data| v1::LoadOwnImagesRequest { data });
+    let pieces = chunks(call.pieces()).map(|data| v1::LoadOwnImagesRequest { data, ..Default::default() });
     let loaded = match daemon.own_node().load_own_images(pieces).await {
         Ok(loaded) => loaded.into_inner().images,
         // As in Docker, a line of the stream: docker-py raises `ImageLoadError` for it.

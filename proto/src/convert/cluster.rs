@@ -151,6 +151,7 @@ impl From<&Cluster> for v1::Cluster {
             old_certs_until_ms: c.old_certs_until.0,
             removed_nodes: c.removed_nodes.iter().map(|(n, t)| (n.to_string(), t.0)).collect(),
             revoked_admins: c.revoked_admins.iter().map(|(n, t)| (n.to_string(), t.0)).collect(),
+            host_operators: c.host_operators.iter().cloned().collect(),
             suspension: c.suspension.as_ref().map(Into::into),
             admin_certificates: c
                 .admin_certificates
@@ -309,6 +310,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             old_certs_until: Timestamp(c.old_certs_until_ms),
             removed_nodes,
             revoked_admins,
+            host_operators: c.host_operators.into_iter().collect(),
             suspension: c.suspension.map(TryInto::try_into).transpose()?,
             admin_certificates: certificates.collect::<Result<_, Malformed>>()?,
             next_root: c.next_root.map(TryInto::try_into).transpose()?,

@@ -3183,6 +3183,9 @@ pub struct Cluster {
     /// Access that the last restore has suspended. Absent if there was none.
     #[prost(message, optional, tag = "1630")]
     pub suspension: ::core::option::Option<Suspension>,
+    /// Operators who keep their host access in a new certificate or invitation, in addition to those with a valid one.
+    #[prost(string, repeated, tag = "1631")]
+    pub host_operators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Present during a rotation of the root CA.
     #[prost(message, optional, tag = "14")]
     pub next_root: ::core::option::Option<NextRoot>,
@@ -6078,6 +6081,10 @@ pub struct IssueAdminCertificateRequest {
     /// so check the issued certificate.
     #[prost(string, tag = "190")]
     pub rights: ::prost::alloc::string::String,
+    /// Gives an operator of the whole cluster access to hosts. Otherwise the certificate has the limit `no-host`, unless this name
+    /// already has that access.
+    #[prost(bool, tag = "1630")]
+    pub host_access: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewAdminCertificateRequest {
@@ -7936,6 +7943,9 @@ pub mod load_image_request {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadImageHeader {
+    /// As in LoadOwnImagesRequest.
+    #[prost(string, repeated, tag = "1630")]
+    pub protected_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// References of the nodes. If empty, all ready nodes are used.
     #[prost(string, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -15798,6 +15808,9 @@ pub struct LoadOwnImagesRequest {
     /// Next chunk of the archive.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
+    /// In the first message: the load fails if the archive has one of these names. Managers set it for users without host access.
+    #[prost(string, repeated, tag = "1630")]
+    pub protected_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LoadOwnImagesResponse {
@@ -16271,6 +16284,9 @@ pub struct BuildHeader {
     /// Further limits of each step. Only the CPU, memory node and swap settings apply.
     #[prost(message, optional, tag = "141")]
     pub step_settings: ::core::option::Option<StandaloneSettings>,
+    /// Refuses SSH agents, and where user namespaces are on, fails without one. Managers set it for users without host access.
+    #[prost(bool, tag = "1630")]
+    pub confined: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BuildAnswer {
@@ -28311,9 +28327,15 @@ pub struct InviteRequest {
     /// Time within which the invitation must be accepted. Default: 7 days. At most 30 days.
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
+    /// As in IssueAdminCertificateRequest.
+    #[prost(bool, tag = "1630")]
+    pub host_access: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InviteResponse {
+    /// Permissions of the invitation.
+    #[prost(string, tag = "1630")]
+    pub rights: ::prost::alloc::string::String,
     /// Secret. The link is `<https://DOMAIN/#invite=TOKEN`.>
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
@@ -28358,6 +28380,10 @@ pub struct SetSsoRequest {
     /// If absent, the provider is removed. Empty fields keep their values, unless the issuer changes.
     #[prost(message, optional, tag = "1")]
     pub provider: ::core::option::Option<SsoProvider>,
+    /// Gives the operators of the whole cluster in these rules access to hosts. Otherwise a rule gets the limit `no-host`, unless the
+    /// present rule for the same users has that access.
+    #[prost(bool, tag = "1630")]
+    pub host_access: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetSsoResponse {

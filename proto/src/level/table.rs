@@ -272,6 +272,13 @@ pub static TABLE: &[Row] = &[
     harmless(8, "ClusterSpec.published_ports_chosen"),
     value(8, "Port.host_ip", is_on_one_ip_version),
     setting(8, "Cluster.suspension"),
+    value(8, "AdminCertificate.rights", |one| has_no_host(&read::<v1::AdminCertificate>(one).rights)),
+    value(8, "BrowserLogin.rights", |one| has_no_host(&read::<v1::BrowserLogin>(one).rights)),
+    value(8, "SsoProvider.rules", |one| {
+        read::<v1::SsoProvider>(one).rules.iter().any(|rule| has_no_host(rule))
+    }),
+    // Without this, an operator whose certificate has expired needs `--host-access` again.
+    harmless(8, "Cluster.host_operators"),
 ];
 
 fn read<M: Message + Default>(bytes: &[u8]) -> M {
@@ -295,6 +302,10 @@ fn has_max_delay(policy: &[u8]) -> bool {
 
 fn is_on_one_ip_version(port: &[u8]) -> bool {
     read::<v1::Port>(port).host_ip.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+fn has_no_host(rights: &str) -> bool {
+    rights.ends_with(",no-host")
 }
 
 fn closes_ports(spec: &[u8]) -> bool {

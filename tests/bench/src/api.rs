@@ -61,7 +61,7 @@ impl Api {
     pub(crate) async fn load(&self, archive: &Path) -> Result<()> {
         use v1::load_image_request::Message;
         let bytes = std::fs::read(archive).with_context(|| format!("read {}", archive.display()))?;
-        let header = Message::Header(v1::LoadImageHeader { nodes: Vec::new() });
+        let header = Message::Header(v1::LoadImageHeader::default());
         let chunks: Vec<_> = bytes.chunks(swarm_proto::CHUNK_BYTES).map(<[u8]>::to_vec).collect();
         let chunks = chunks.into_iter().map(|chunk| Message::Chunk(chunk.into()));
         let requests: Vec<v1::LoadImageRequest> = std::iter::once(header)

@@ -30,7 +30,7 @@ fn login_socket(cluster: &Cluster, manager: &str) -> Channel {
 }
 
 async fn invite(cluster: &Cluster, user: &str, rights: &str) -> Result<String, Status> {
-    let request = v1::InviteRequest { user: user.into(), rights: rights.into(), ttl_ms: 0 };
+    let request = v1::InviteRequest { user: user.into(), rights: rights.into(), ..Default::default() };
     Ok(WebAdminClient::new(cluster.any().channel()).invite(request).await?.into_inner().token)
 }
 

@@ -25,6 +25,7 @@ mod faults;
 mod floating;
 mod guides;
 mod health;
+mod host_access;
 mod https;
 mod image_transfer;
 mod images;

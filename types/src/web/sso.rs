@@ -201,7 +201,9 @@ impl FromStr for Rule {
         // As a part of a name, a misplaced limit would have no effect.
         let lower = value.to_ascii_lowercase().replace(' ', "");
         if lower.is_empty()
-            || [",stack=", ",no-exec", ",group=", ",email="].iter().any(|part| lower.contains(part))
+            || [",stack=", ",no-exec", ",no-host", ",group=", ",email="]
+                .iter()
+                .any(|part| lower.contains(part))
         {
             return Err(RuleError::Form);
         }

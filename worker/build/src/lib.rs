@@ -222,16 +222,19 @@ impl Builder {
             let _running = builder.running.read().await;
             let (id, sends_files) = (builder.next_id(), build.sends_files);
             let has_user_namespace = build.user_namespaces && !build.host_userns;
+            let needs_user_namespace = build.needs_user_namespace;
             let mut process = match Process::start(&builder, &id, build, events.clone()) {
                 Ok(process) => process,
                 Err(e) => return drop(events.send(Err(ExecError::Fatal(chain(&e)))).await),
             };
-            if has_user_namespace {
-                builder.runtime.use_user_namespace(&id);
-            }
-            let done = tokio::select! {
-                done = Box::pin(process.run(context)) => Some(done),
-                () = events.closed() => None,
+            let lack = has_user_namespace.then(|| builder.runtime.use_user_namespace(&id).err()).flatten();
+            lack.iter().for_each(|error| tracing::warn!(build = id, error, "a build has no user namespace"));
+            let done = match lack.filter(|_| needs_user_namespace) {
+                Some(why) => Some(Err(format!("this build needs a user namespace: {why}"))),
+                None => tokio::select! {
+                    done = Box::pin(process.run(context)) => Some(done),
+                    () = events.closed() => None,
+                },
             };
             if sends_files && let Some(Ok(image)) = &done {
                 process.send_files(image).await;

@@ -24,7 +24,10 @@ pub trait Runtime: Send + Sync {
     fn hosts_file(&self, hostname: &str) -> String;
 
     /// Puts the later steps of a build into one user namespace, if this node can.
-    fn use_user_namespace(&self, build: &str);
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    fn use_user_namespace(&self, build: &str) -> Result<(), String>;
 
     /// Connects a build to a network of this node, or else to its default bridge.
     fn connect<'a>(

@@ -31,6 +31,8 @@ pub struct Build {
     pub pull: bool,
     /// True to run the steps in the host's user namespace, whatever the setting of this node is.
     pub host_userns: bool,
+    /// True to fail if this node has user namespaces on, and cannot give the build one.
+    pub needs_user_namespace: bool,
     /// Target platform, for example `linux/amd64`; empty: this node's.
     pub platform: String,
     /// True to run the steps without network.

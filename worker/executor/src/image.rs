@@ -60,7 +60,15 @@ pub enum LayerState {
 pub trait ImageService: Send + Sync {
     /// Loads a `docker save` archive or an OCI layout tar, plain or compressed. Returns the loaded images
     /// with the names from the archive.
-    fn load(&self, archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>>;
+    fn load(&self, archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
+        self.load_except(archive, Vec::new())
+    }
+    /// Does the same, but loads nothing if the archive has one of the `protected` names.
+    fn load_except(
+        &self,
+        archive: ArchiveStream,
+        protected: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>>;
     /// Lists all images, sorted by first tag.
     fn list(&self) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>>;
     /// Pulls an image from its registry. `auth`: name and password for it.

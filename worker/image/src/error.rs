@@ -63,6 +63,11 @@ pub enum LoadError {
         #[source]
         source: io::Error,
     },
+    /// The archive has a name that the user may not change.
+    #[error(
+        "the image {name} belongs to a service or container with host access: give yours another name, or ask an admin"
+    )]
+    Protected { name: String },
     /// The data does not begin like a tar archive.
     #[error("this is not a docker save archive or an OCI layout")]
     NoArchive,

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 
 use bytes::{Buf, Bytes, BytesMut};
 use serde::Deserialize;
+use swarm_types::image::name::is_same;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
@@ -63,7 +64,16 @@ impl ImageStore {
         &self,
         archive: impl AsyncRead + Send + Unpin,
     ) -> Result<Vec<LoadedImage>, LoadError> {
-        self.load_stream(archive, None).await
+        self.load_except(archive, Vec::new()).await
+    }
+
+    /// Does the same, but loads nothing if the archive has one of the `protected` names.
+    pub async fn load_except(
+        &self,
+        archive: impl AsyncRead + Send + Unpin,
+        protected: Vec<String>,
+    ) -> Result<Vec<LoadedImage>, LoadError> {
+        self.load_stream(archive, None, protected).await
     }
 
     /// Loads only the image `wanted` from an archive, and gives it only this name, as the archive may contain other
@@ -73,18 +83,20 @@ impl ImageStore {
         archive: impl AsyncRead + Send + Unpin,
         wanted: &Reference,
     ) -> Result<Vec<LoadedImage>, LoadError> {
-        self.load_stream(archive, Some(wanted.clone())).await
+        self.load_stream(archive, Some(wanted.clone()), Vec::new()).await
     }
 
     async fn load_stream(
         &self,
         archive: impl AsyncRead + Send + Unpin,
         wanted: Option<Reference>,
+        protected: Vec<String>,
     ) -> Result<Vec<LoadedImage>, LoadError> {
         let (chunks, receiver) = mpsc::channel(8);
         let store = self.clone();
-        let work =
-            tokio::task::spawn_blocking(move || load(&store, ChunkReader::new(receiver), wanted.as_ref()));
+        let work = tokio::task::spawn_blocking(move || {
+            load(&store, ChunkReader::new(receiver), wanted.as_ref(), &protected)
+        });
         let ((), done) = tokio::join!(feed(archive, chunks), work);
         let done = done.unwrap_or(Err(LoadError::Interrupted));
         if done.as_ref().is_err_and(LoadError::is_disk_full) {
@@ -141,11 +153,16 @@ fn load(
     store: &ImageStore,
     reader: impl Read + Send,
     wanted: Option<&Reference>,
+    protected: &[String],
 ) -> Result<Vec<LoadedImage>, LoadError> {
     let ingest = Ingest::new(store);
     let staged = Staged::read(reader, ingest.temp(), &store.inner.settings.limits)?;
     let arrivals = Load { ingest: &ingest, staged: &staged, others: RefCell::default() }.all()?;
     let mut arrivals = merge(arrivals);
+    let mut names = arrivals.iter().flat_map(|arrival| &arrival.names).map(Reference::familiar);
+    if let Some(name) = names.find(|name| protected.iter().any(|other| is_same(other, name))) {
+        return Err(LoadError::Protected { name });
+    }
     if let Some(wanted) = wanted {
         arrivals.retain(|arrival| arrival.names.contains(&wanted.canonical()));
         arrivals.iter_mut().for_each(|a| a.names = vec![wanted.canonical()]);

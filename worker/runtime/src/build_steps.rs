@@ -100,12 +100,9 @@ impl Runtime for BuildSteps {
         own_hosts(hostname)
     }
 
-    fn use_user_namespace(&self, build: &str) {
-        match self.ranges.take(build, &Groups::default()) {
-            Ok(Some(_)) => {}
-            Ok(None) => tracing::warn!(build, "a build has no user namespace: all ID ranges are in use"),
-            Err(error) => tracing::warn!(build, %error, "a build has no user namespace"),
-        }
+    fn use_user_namespace(&self, build: &str) -> Result<(), String> {
+        let range = self.ranges.take(build, &Groups::default()).map_err(|error| error.to_string())?;
+        range.map(drop).ok_or_else(|| "all ID ranges are in use".to_owned())
     }
 
     fn connect<'a>(

@@ -8,6 +8,7 @@ use swarm_ctl_base::{level, system};
 use swarm_gateway_model::filter::Filters;
 use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
 use swarm_types::cluster::admin_certificate::Suspension;
+use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
 
 pub const FILTERS: &[&str] = &["client", "name"];
@@ -50,6 +51,9 @@ fn listing(
         let name = one.name.parse().unwrap_or_default();
         suspension.is_some_and(|suspension| suspension.applies(&name, Timestamp(one.issued_ms)))
     };
+    let has_host_access = |one: &AdminCertificate| {
+        one.rights.is_empty() || one.rights.parse::<Rights>().is_ok_and(|rights| rights.has_host_access())
+    };
     Listing::of(&all)
         .column("Name", "NAME", |(_, one)| &one.name)
         .column("Client", "CLIENT", |(_, one)| client(one))
@@ -65,6 +69,8 @@ fn listing(
             },
         )
         .column("Rights", "RIGHTS", |(_, one)| if one.rights.is_empty() { "admin" } else { &one.rights })
+        .column("HostAccess", "HOST ACCESS", |(_, one)| has_host_access(one))
+        .shown_as(|(_, one)| if has_host_access(one) { "yes".into() } else { "no".into() })
         .column("Status", "STATUS", |(_, one)| if is_suspended(one) { "unconfirmed" } else { "valid" })
         .field("Issued", |(_, one)| time(one.issued_ms))
         .field("Renewed", |(_, one)| !one.is_temporary && !one.is_for_docker)
@@ -98,9 +104,9 @@ mod tests {
             listing(all.clone(), Some(&suspension), &filters, now).render(&format).unwrap()
         };
         expect![[r#"
-            NAME      CLIENT     EXPIRES                    LAST USED     RIGHTS    STATUS
-            alice     swarmctl   2026-09-23T14:13:20.000Z   2 hours ago   admin     valid
-            ci        docker     2026-09-22T14:13:20.000Z   never         viewer    unconfirmed
+            NAME      CLIENT     EXPIRES                    LAST USED     RIGHTS    HOST ACCESS   STATUS
+            alice     swarmctl   2026-09-23T14:13:20.000Z   2 hours ago   admin     yes           valid
+            ci        docker     2026-09-22T14:13:20.000Z   never         viewer    no            unconfirmed
         "#]]
         .assert_eq(&shown(&[], None));
         assert_eq!(shown(&["client=docker"], Some("{{.Name}} {{.Renewed}}")), "ci false\n");

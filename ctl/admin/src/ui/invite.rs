@@ -31,6 +31,10 @@ pub(crate) struct Args {
     /// Deny an operator shells, which can expose secrets
     #[arg(long)]
     no_exec: bool,
+    /// Allow an operator bind mounts, privileges and other access to hosts, with which they can become an admin. A name that has this
+    /// access keeps it
+    #[arg(long, conflicts_with = "stack")]
+    host_access: bool,
     /// Time within which the link must be used [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_long)]
     ttl: Option<Duration>,
@@ -45,8 +49,16 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     let rights = rights.map_err(|e| Failure::Usage(e.to_string()))?;
     let ttl_ms = args.ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
     let user = args.name.to_lowercase();
-    let request = InviteRequest { user: user.clone(), rights: rights.to_string(), ttl_ms };
+    super::check_host_access(client, args.host_access, &[&rights]).await?;
+    let request = InviteRequest {
+        user: user.clone(),
+        rights: rights.to_string(),
+        ttl_ms,
+        host_access: args.host_access,
+    };
     let answer = client.web_admin().invite(request).await?.into_inner();
+    let rights = answer.rights.parse().unwrap_or(rights);
+    let access = if rights.is_host_operator() { " with host access" } else { "" };
     let (link, expires) =
         (format!("https://{}/#invite={}", answer.domain, answer.token), Timestamp(answer.expires_ms));
     if args.format.is_some() {
@@ -54,7 +66,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
         output::line(&json!({ "ID": id, "Link": link, "Expires": expires.to_string() }).to_string());
     } else {
         output::note(&format!(
-            "Send this link to {user} only. It gives the permissions `{rights}` to one browser, if used before {expires}."
+            "Send this link to {user} only. It gives the permissions `{rights}`{access} to one browser, if used before {expires}."
         ));
         output::line(&link);
     }

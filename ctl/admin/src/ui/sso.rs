@@ -52,9 +52,13 @@ pub(super) struct SetArgs {
     /// File containing the client's secret
     #[arg(long, value_name = "FILE")]
     client_secret_file: Option<PathBuf>,
-    /// group=NAME or email=ADDRESS, then role=ROLE[,stack=STACK][,no-exec]. Repeat it for all rules, in order: the first match decides
+    /// group=NAME or email=ADDRESS, then role=ROLE[,stack=STACK][,no-exec][,no-host]. Repeat it for all rules, in order: the first match decides
     #[arg(long, value_name = "RULE")]
     rule: Vec<Rule>,
+    /// Allow the operators of these rules access to hosts, with which they can become admins, unless a rule has ,no-host or a stack. A
+    /// rule that has this access keeps it
+    #[arg(long, requires = "rule")]
+    host_access: bool,
     /// Claim that lists a user's groups; nested with dots [default: groups]
     #[arg(long, value_name = "NAME")]
     groups_claim: Option<String>,
@@ -75,15 +79,18 @@ pub(super) struct SetArgs {
 pub(super) async fn run(command: SsoCommand, client: &Client) -> Outcome {
     match command {
         SsoCommand::Set(args) => {
-            set(client, Some(provider(*args)?)).await?;
+            let (rights, host_access) =
+                (Vec::from_iter(args.rule.iter().map(|rule| &rule.rights)), args.host_access);
+            super::check_host_access(client, host_access, &rights).await?;
+            set(client, Some(provider(*args)?), host_access).await?;
             show(client, false).await
         }
         SsoCommand::Show { format } => show(client, format.is_some()).await,
         SsoCommand::Confirm => {
-            set(client, Some(Provider::default())).await?;
+            set(client, Some(Provider::default()), false).await?;
             show(client, false).await
         }
-        SsoCommand::Rm => set(client, None).await,
+        SsoCommand::Rm => set(client, None, false).await,
         SsoCommand::Unblock { users } => {
             let mut several = Several::new();
             for user in users {
@@ -132,8 +139,8 @@ fn provider(args: SetArgs) -> Outcome<Provider> {
     })
 }
 
-async fn set(client: &Client, provider: Option<Provider>) -> Outcome {
-    let request = v1::SetSsoRequest { provider: provider.as_ref().map(Into::into) };
+async fn set(client: &Client, provider: Option<Provider>, host_access: bool) -> Outcome {
+    let request = v1::SetSsoRequest { provider: provider.as_ref().map(Into::into), host_access };
     // An older leader would ignore these options.
     if request.provider.as_ref().is_some_and(|sent| sent.trust_email() || sent.no_groups_scope()) {
         super::enable::managers(client, swarm_types::web::sso::OPTIONS_LEVEL).await?;

@@ -76,7 +76,9 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let reader = std::io::Cursor::new(start).chain(reader);
     let broken = Arc::new(Mutex::new(None));
     let mut sent = Sent { quiet: args.quiet, ..Sent::default() };
-    let header = LoadImageRequest { message: Some(Message::Header(LoadImageHeader { nodes })) };
+    let header = LoadImageRequest {
+        message: Some(Message::Header(LoadImageHeader { nodes, ..LoadImageHeader::default() })),
+    };
     let chunks = ReaderStream::with_capacity(reader, swarm_proto::CHUNK_BYTES).scan(
         Arc::clone(&broken),
         move |broken, chunk| {

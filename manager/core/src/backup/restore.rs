@@ -68,6 +68,7 @@ pub fn restore(draft: &mut Draft, restoring: Restoring) -> Result<(), Denied> {
     cluster.backup_key_shown = true;
     // Any of them may have been used or revoked since the backup.
     cluster.web.logins.clear();
+    cluster.host_operators.clear();
     let issued = cluster.admin_certificates.values().map(|one| one.validity.issued);
     let until = issued.fold(draft.now(), Timestamp::max);
     cluster.suspension =

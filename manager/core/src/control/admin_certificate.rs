@@ -5,7 +5,6 @@
 //! Never:   writes for each use; renews what was issued for a time of its own, or is revoked.
 //! Start:   [`issue`].
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
@@ -31,7 +30,7 @@ const ROUNDING: Duration = Duration::from_secs(2);
 /// Fails if there is no cluster.
 pub fn issue(draft: &mut Draft, serial: &str, certificate: AdminCertificate) -> Result<(), Denied> {
     let mut cluster = cluster::get(draft)?;
-    put(&mut cluster.admin_certificates, serial, certificate, draft.now());
+    put(&mut cluster, serial, certificate, draft.now());
     draft.put_cluster(cluster);
     Ok(())
 }
@@ -62,7 +61,7 @@ pub fn renew(
     if cluster.admin_certificates.values().any(is_renewed) {
         return denied("was already renewed from another copy of its file");
     }
-    put(&mut cluster.admin_certificates, serial, next, draft.now());
+    put(&mut cluster, serial, next, draft.now());
     draft.put_cluster(cluster);
     Ok(())
 }
@@ -99,7 +98,7 @@ pub fn note_use(draft: &mut Draft, serial: &str, certificate: AdminCertificate) 
     let is_temporary = is_temporary(&cluster, certificate.validity);
     let known = cluster.admin_certificates.remove(serial);
     let known = known.unwrap_or(AdminCertificate { is_temporary, ..certificate });
-    put(&mut cluster.admin_certificates, serial, AdminCertificate { used: now, ..known }, now);
+    put(&mut cluster, serial, AdminCertificate { used: now, ..known }, now);
     draft.put_cluster(cluster);
     Ok(())
 }
@@ -109,12 +108,9 @@ fn is_temporary(cluster: &Cluster, validity: Validity) -> bool {
     validity.life().abs_diff(cluster.spec.cert_expiry) > ROUNDING
 }
 
-fn put(
-    all: &mut BTreeMap<String, AdminCertificate>,
-    serial: &str,
-    certificate: AdminCertificate,
-    now: Timestamp,
-) {
+fn put(cluster: &mut Cluster, serial: &str, certificate: AdminCertificate, now: Timestamp) {
+    super::host_limit::grant::remember(cluster);
+    let all = &mut cluster.admin_certificates;
     all.retain(|_, known| known.validity.expires > now);
     if all.len() >= LISTED
         && let Some(first) = all.iter().min_by_key(|(_, known)| known.validity.expires)

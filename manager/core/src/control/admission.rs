@@ -48,6 +48,7 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
     label_domain::middleware::admit(draft, id, spec)?;
     certificate::admit(draft, spec)?;
     crate::volume::standby::check_service(draft, id, spec)?;
+    super::stack_limit::name_rule::check_first_use(draft, id, spec)?;
     crate::volume::control::define(draft, spec)?;
     let networks = networks(draft, spec)?;
     let host_ports: Vec<Port> =

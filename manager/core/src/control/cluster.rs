@@ -275,6 +275,7 @@ pub fn revoke_admin(draft: &mut Draft, name: NodeId) -> Result<(), Denied> {
     cluster.revoked_admins.insert(name, draft.now());
     cluster.admin_certificates.retain(|_, certificate| certificate.name != name);
     cluster.web.logins.retain(|_, login| login.user != name.as_str());
+    cluster.host_operators.remove(name.as_str());
     draft.put_cluster(cluster);
     Ok(())
 }

@@ -17,6 +17,7 @@ mod daemon_socket;
 pub mod data;
 pub(crate) mod encryption;
 pub mod history;
+pub mod host_limit;
 pub mod mailto;
 pub mod network;
 pub mod node;

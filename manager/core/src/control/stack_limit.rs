@@ -1,17 +1,17 @@
 //! Stack limit: the objects and settings that a user who is limited to stacks may use.
 //!
 //! Reads:   the changes of a command, and the objects that they refer to.
-//! Writes:  `Service.is_stack_scoped`, and the user namespace in templates.
+//! Writes:  nothing, except in [`mark`].
 //! Never:   looks at the command: the result counts, also that of a rollback or of a new version of a secret.
 //! Start:   [`mark`], [`check`], [`check_rollback`].
 
-mod allow_list;
+pub(super) mod allow_list;
+mod confinement;
 mod domain_rule;
+pub mod name_rule;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::container::user_namespace::REQUIRED_LEVEL;
 use swarm_types::data::{DataKind, DataObject};
 use swarm_types::domain::Domain;
 use swarm_types::id::StackId;
@@ -20,16 +20,18 @@ use swarm_types::job::cronjob_label;
 use swarm_types::meta::{Annotations, STACK_LABEL};
 use swarm_types::network::Network;
 use swarm_types::rights::{Right, Rights, UserRole};
-use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::RemovalKind;
 use swarm_types::stack::released::{removal_record, stack_of_removal_record};
 use swarm_types::volume::Volume;
 
-use super::{Denied, all_managers_know, resolve, user_namespace};
+use super::{Denied, resolve, user_namespace};
 use crate::domain::label_domain;
 use crate::store::{Change, Draft, Key, View};
 
 pub use allow_list::forbidden;
+pub use confinement::mark;
+pub(super) use confinement::{Confinement, confine};
 
 /// Kind of an object that can belong to a stack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,51 +69,8 @@ pub fn is_visible(view: &View, rights: &Rights, kind: Kind, reference: &str) -> 
             spec.ingress || rights.owns(&spec.annotations.labels)
         }
         Kind::Data(kind) => rights.owns(&resolve::data(view, kind, reference)?.spec.annotations.labels),
-        Kind::Volume => owns_volume(rights, resolve::volume(view, reference)?),
+        Kind::Volume => owns_volume(view, rights, resolve::volume(view, reference)?),
     })
-}
-
-/// Confines the services that a user who is limited to stacks has written in a draft. New templates require a user namespace, and
-/// new middlewares and aliases count only within the stack.
-///
-/// Waits until all managers can store that: until then, every deploy of such a user would be refused. A manager below
-/// the feature level of the cluster does not count.
-pub fn mark(draft: &mut Draft) {
-    let can_store = |level| level >= REQUIRED_LEVEL || all_managers_know(draft, REQUIRED_LEVEL).is_ok();
-    if !draft.level_for_stack_user().is_some_and(can_store) {
-        return;
-    }
-    let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };
-    for id in draft.changes().iter().filter_map(written).collect::<BTreeSet<_>>() {
-        let Some(mut new) = draft.service(&id).map(|service| Service::clone(service)) else { continue };
-        let old = draft.base().service(&id).cloned();
-        let stored = old.as_ref().map(|old| &old.spec);
-        let waiting = old.as_ref().and_then(|old| old.pending.as_deref()).map(|pending| &pending.spec);
-        // Tasks of the previous spec still run, so a rollback to it starts nothing new.
-        let is_unfinished = |old: &&Arc<Service>| {
-            old.update_status
-                .as_ref()
-                .is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused))
-        };
-        let running = old.as_ref().filter(is_unfinished).and_then(|old| old.previous_spec.as_ref());
-        let pending = new.pending.as_deref_mut().map(|pending| (&mut pending.spec, waiting));
-        for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
-            let known = || stored.into_iter().chain(waiting);
-            new.is_stack_scoped |= !known().any(|old| domain_rule::shares_the_same(old, spec));
-            // A rollback can undo the restart with which the tasks got their namespace.
-            let has_own = |spec: &ServiceSpec| spec.task.container.privileges.userns.is_own();
-            let loses_namespace = stored.is_some_and(has_own) && !has_own(spec);
-            let is_restart =
-                !loses_namespace && known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
-            // A step runs with the settings of the tasks.
-            let has_new_step = spec.pre_deploy.is_some()
-                && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);
-            if has_new_step || !is_restart && running.is_none_or(|old| old.task != spec.task) {
-                user_namespace::require(draft, stored, spec);
-            }
-        }
-        draft.put_service(new);
-    }
 }
 
 /// Returns the reason why the user may not pull an image: the tag would move for a service of another stack.
@@ -232,15 +191,15 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
             is_own
         }
         Key::Volume(id) => match (base.volume(&id), draft.volume(&id)) {
-            (None, Some(new)) => return volume(rights, new),
-            (Some(old), Some(new)) if owns_volume(rights, old) && old.spec != new.spec => {
+            (None, Some(new)) => return volume(base, rights, new),
+            (Some(old), Some(new)) if owns_volume(base, rights, old) && old.spec != new.spec => {
                 return Err(format!(
                     "the backup, snapshot and standby settings of volume {} may not be changed: ask an admin",
                     old.spec.annotations.name
                 ));
             }
-            (Some(old), Some(_)) => owns_volume(rights, old),
-            (old, None) => old.is_none_or(|old| owns_volume(rights, old)),
+            (Some(old), Some(_)) => owns_volume(base, rights, old),
+            (old, None) => old.is_none_or(|old| owns_volume(base, rights, old)),
         },
     };
     if is_own {
@@ -277,15 +236,26 @@ fn all<T>(old: Option<&Arc<T>>, new: Option<&Arc<T>>, is_own: impl Fn(&T) -> boo
     old.into_iter().chain(new).all(|object| is_own(object.as_ref()))
 }
 
-fn owns_volume(rights: &Rights, volume: &Volume) -> bool {
-    rights.owns_volume(&volume.spec.annotations.name, &volume.spec.annotations.labels)
+fn owns_volume(view: &View, rights: &Rights, volume: &Volume) -> bool {
+    name_rule::owns_volume(view, rights, &volume.spec.annotations.name, &volume.spec.annotations.labels)
 }
 
 /// Checks the label of an object, and its name if that is new: other names are left to other stacks.
-fn named(rights: &Rights, kind: &str, annotations: &Annotations, is_new: bool) -> Result<(), String> {
+fn named(
+    view: &View,
+    rights: &Rights,
+    kind: &str,
+    annotations: &Annotations,
+    is_new: bool,
+) -> Result<(), String> {
     let name = &annotations.name;
-    if rights.owns(&annotations.labels) && (!is_new || rights.owns_name(name)) {
+    if rights.owns(&annotations.labels) && (!is_new || name_rule::owns_name(view, rights, name)) {
         return Ok(());
+    }
+    if rights.is_prefix_of(name) && !name_rule::owns_name(view, rights, name) {
+        return Err(format!(
+            "the name of {kind} {name} begins with that of another stack: choose another one"
+        ));
     }
     let stack = rights.stacks().first().map_or("STACK", String::as_str);
     Err(format!("{kind} {name} needs a name that begins with `{stack}_` and the label {STACK_LABEL}={stack}"))
@@ -298,7 +268,7 @@ fn service(
     new: &ServiceSpec,
 ) -> Result<(), String> {
     let name = &new.annotations.name;
-    named(rights, "service", &new.annotations, old.is_none_or(|old| old.annotations.name != *name))?;
+    named(draft, rights, "service", &new.annotations, old.is_none_or(|old| old.annotations.name != *name))?;
     if old.is_some_and(|old| is_scaled_or_restarted(old, new)) {
         return Ok(());
     }
@@ -344,18 +314,18 @@ fn waiting_removals(draft: &Draft, rights: &Rights, id: &StackId) -> Result<(), 
 }
 
 /// True if the tasks run as before: that is allowed also for a service to which an admin has given more.
-fn is_scaled_or_restarted(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+pub(super) fn is_scaled_or_restarted(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     user_namespace::is_restart(&old.task, &new.task)
         && *old
             == ServiceSpec { task: old.task.clone(), mode: old.mode, sent: old.sent.clone(), ..new.clone() }
 }
 
-fn refuse(kind: &str, annotations: &Annotations, setting: Option<String>) -> Result<(), String> {
+pub(super) fn refuse(kind: &str, annotations: &Annotations, setting: Option<String>) -> Result<(), String> {
     setting.map_or(Ok(()), |setting| Err(format!("{kind} {} may not have {setting}", annotations.name)))
 }
 
 fn network(view: &View, rights: &Rights, new: &Network) -> Result<(), String> {
-    named(rights, "network", &new.spec.annotations, true)?;
+    named(view, rights, "network", &new.spec.annotations, true)?;
     refuse("network", &new.spec.annotations, allow_list::network(view, rights, &new.spec))
 }
 
@@ -364,31 +334,37 @@ fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> 
     let old = base.data_by_name(new.kind, &annotations.name).map(|old| &old.spec);
     let is_record = new.kind == DataKind::Config
         && rights.stacks().iter().any(|stack| annotations.name == removal_record(stack));
-    // An admin's rollback runs the content. Only a deploy can remove a service and write a config at once, and there the
-    // managers choose the content.
     if is_record {
-        let is_written =
-            base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
-        let is_pruned =
-            |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
-        // Managers choose it only if the config has the label at that moment, and a later change of the request could add it.
-        let is_labeled = draft.changes().iter().all(|change| {
-            let Change::PutData(put) = change else { return true };
-            put.id != new.id
-                || stack_of_removal_record(&annotations.name, &put.spec.annotations.labels).is_some()
-        });
-        if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
-            return Err(format!("config {} is written only by `stack deploy --prune`", annotations.name));
-        }
+        removal_record_is_pruned(draft, new)?;
     }
-    named(rights, kind, annotations, old.is_none() && !is_record)?;
+    named(draft, rights, kind, annotations, old.is_none() && !is_record)?;
     refuse(kind, annotations, allow_list::data(rights, old, &new.spec))
 }
 
-fn volume(rights: &Rights, new: &Volume) -> Result<(), String> {
+/// Checks a config with the services that a stack has pruned. An admin's rollback runs its content. Only a deploy can remove a service
+/// and write a config at once, and there the managers choose the content.
+pub(super) fn removal_record_is_pruned(draft: &Draft, new: &DataObject) -> Result<(), String> {
+    let (base, name) = (draft.base(), &new.spec.annotations.name);
+    let old = base.data_by_name(new.kind, name).map(|old| &old.spec);
+    let is_written =
+        base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
+    let is_pruned =
+        |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
+    // Managers choose it only if the config has the label at that moment, and a later change of the request could add it.
+    let is_labeled = draft.changes().iter().all(|change| {
+        let Change::PutData(put) = change else { return true };
+        put.id != new.id || stack_of_removal_record(name, &put.spec.annotations.labels).is_some()
+    });
+    if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
+        return Err(format!("config {name} is written only by `stack deploy --prune`"));
+    }
+    Ok(())
+}
+
+fn volume(view: &View, rights: &Rights, new: &Volume) -> Result<(), String> {
     let annotations = &new.spec.annotations;
-    if !owns_volume(rights, new) || !rights.owns_name(&annotations.name) {
-        return named(rights, "volume", annotations, true);
+    if !owns_volume(view, rights, new) || !name_rule::owns_name(view, rights, &annotations.name) {
+        return named(view, rights, "volume", annotations, true);
     }
     refuse("volume", annotations, allow_list::volume(rights, &new.spec))
 }

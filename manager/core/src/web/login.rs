@@ -19,6 +19,7 @@ use swarm_types::web::{
 
 use super::site::{self, Site};
 use crate::context::Context;
+use crate::control::host_limit::grant;
 use crate::control::{Denied, cluster};
 use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
@@ -160,7 +161,7 @@ pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<St
     let is_blocked = sso::is_name(&name) && super::sso::provider(draft).is_some();
     let is_meant = |id: &String, login: &mut Login| *id == name || login.names().any(|own| own == name);
     let others = unmatched(draft, &name);
-    let ids = change(draft, |web| {
+    let (ids, users): (Vec<String>, Vec<String>) = change(draft, |web| {
         let ended: BTreeMap<String, Login> = web.logins.extract_if(.., is_meant).collect();
         if is_blocked {
             block(web, &name, ended.values().find_map(|login| login.kind.subject()))?;
@@ -168,8 +169,9 @@ pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<St
             let not_found = Denied::not_found("login or user", reference);
             return Err(others.as_ref().map_or(not_found, |others| Denied::Precondition(others.clone())));
         }
-        Ok(Vec::from_iter(ended.into_keys()))
+        Ok(ended.into_iter().map(|(id, login)| (id, login.user)).unzip())
     })?;
+    forget_host_access(draft, &users)?;
     let mut warnings = Vec::new();
     if is_blocked {
         let known = if ids.is_empty() { "had no login, and " } else { "" };
@@ -184,6 +186,14 @@ pub fn revoke(draft: &mut Draft, reference: &str) -> Result<(Vec<String>, Vec<St
         ));
     }
     Ok((ids, warnings))
+}
+
+/// A user keeps host access only through a login or certificate that is still there.
+fn forget_host_access(draft: &mut Draft, users: &[String]) -> Result<(), Denied> {
+    let mut cluster = cluster::get(draft)?;
+    cluster.host_operators.retain(|name| !users.contains(name));
+    draft.put_cluster(cluster);
+    Ok(())
 }
 
 fn block(web: &mut WebAccess, name: &str, subject: Option<&str>) -> Result<(), Denied> {
@@ -235,6 +245,7 @@ impl ControlLoop for EndedLogins {
         if plan.is_full() {
             return Wake::Now;
         }
+        grant::remember(&mut cluster);
         cluster.web.logins.clear();
         plan.put_cluster(cluster, Reason::LoginsEnded);
         Wake::Never
@@ -248,6 +259,7 @@ pub(super) fn change<T>(
 ) -> Result<T, Denied> {
     let mut cluster = cluster::get(draft)?;
     let is_current = current(draft).is_some();
+    grant::remember(&mut cluster);
     cluster.web.logins.retain(|_, login| is_current && login.certified_until() > draft.now());
     match super::service(draft).map(|service| Site::of(service)) {
         // A rollback may bring its domain back.

@@ -10,6 +10,7 @@ use swarm_types::web::{Login, LoginKind, Proof, WebAccess};
 
 use super::login::{change, end, insert};
 use crate::control::Denied;
+use crate::control::host_limit::grant::Grant;
 use crate::store::{Draft, View};
 
 /// Most rules, and most bytes of all other settings.
@@ -62,6 +63,12 @@ pub fn merge(view: &View, given: &Provider) -> Result<Provider, Denied> {
     } else {
         Ok(new)
     }
+}
+
+/// Limits the operators in the rules of `given`, unless they are to have host access.
+pub fn limit_rules(view: &View, given: &mut Provider, grant: Grant) {
+    let old = provider(view).filter(|old| given.issuer.is_empty() || is_same_issuer(given, old));
+    grant.to_rules(old.map_or(&[], |old| &old.rules), &mut given.rules);
 }
 
 /// Both spellings have their configuration at the same URL.

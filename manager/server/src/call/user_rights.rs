@@ -1,6 +1,7 @@
 //! Enforces the rights of users by the table in `swarm_proto::rights`. The manager that gets a call checks its row; the
-//! one that answers it also keeps it within the user's stacks, and removes secrets from the response.
+//! one that answers it also keeps it within the user's stacks or away from the hosts, and removes secrets from the response.
 
+mod host;
 mod redact;
 mod request;
 mod response;
@@ -8,8 +9,9 @@ mod response;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use futures::future::Either;
 use http::{Extensions, HeaderValue, Uri};
-use swarm_manager_core::control::stack_limit;
+use swarm_manager_core::control::{host_limit, stack_limit};
 use swarm_manager_core::store::{Draft, View};
 use swarm_proto::callers::Caller;
 use swarm_proto::rights::{self, InStacks};
@@ -39,9 +41,9 @@ const REDACT_LABELS: &str = "swarm-redact-labels";
 struct KeepsLabels;
 
 tokio::task_local! {
-    /// Rights of the user whose command runs, if they are limited to stacks. A task that the command spawns does not have
-    /// them, so such a command must be `Refused` in the table.
-    static STACKS: Rights;
+    /// Rights of the user whose command runs, if they are limited to stacks or kept from the hosts. A task that the command spawns
+    /// has them only with [`inherit`].
+    static CONFINED: Rights;
 }
 
 /// Returns the rights of a caller if they are limited: by its socket, the manager that has forwarded it, or its certificate.
@@ -64,13 +66,39 @@ pub(crate) fn check_path(extensions: &Extensions, path: &str) -> Result<(), Stat
 
 /// Returns the rights of the user whose call runs in this task, if they are limited to stacks.
 pub(crate) fn stacks() -> Option<Rights> {
-    STACKS.try_with(Rights::clone).ok()
+    confinement().filter(|rights| !rights.stacks().is_empty())
+}
+
+/// Returns the rights of the user whose call runs in this task, if its changes need a [check](confine).
+pub(crate) fn confinement() -> Option<Rights> {
+    CONFINED.try_with(Rights::clone).ok()
+}
+
+/// Returns `work` with the rights of the user whose call runs in this task, for another task.
+pub(crate) fn inherit<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+    match confinement() {
+        Some(rights) => Either::Left(CONFINED.scope(rights, work)),
+        None => Either::Right(work),
+    }
+}
+
+/// Completes and checks the changes of a user with these rights. Returns the reason for a refusal.
+pub(crate) fn confine(draft: &mut Draft, rights: &Rights) -> Result<(), String> {
+    let checked = match rights.is_kept_from_hosts() {
+        true => host_limit::check(draft),
+        false => {
+            stack_limit::mark(draft);
+            stack_limit::name_rule::label_volumes(draft, rights);
+            stack_limit::check(draft, rights)
+        }
+    };
+    checked.map_err(|why| refusal(rights, &why))
 }
 
 /// Returns an empty draft for the command that runs in this task.
 pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
     let mut draft = Draft::new(state.view(), now);
-    if STACKS.try_with(|_| ()).is_ok() {
+    if stacks().is_some() {
         draft.set_by_stack_user(state.level());
     }
     draft
@@ -78,17 +106,22 @@ pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
 
 /// Completes and checks the changes of the command that runs in this task.
 pub(crate) fn check_changes(draft: &mut Draft) -> Result<(), Status> {
-    stack_limit::mark(draft);
+    if let Some(rights) = confinement() {
+        confine(draft, &rights).map_err(Status::permission_denied)?;
+    }
     if super::author::is_web_login() {
         swarm_manager_core::web::harm::check(draft).map_err(|e| super::status::denied(&e))?;
     }
-    let checked =
-        STACKS.try_with(|rights| stack_limit::check(draft, rights).map_err(|why| beyond(rights, &why)));
-    checked.unwrap_or(Ok(()))
+    Ok(())
+}
+
+fn refusal(rights: &Rights, why: &str) -> String {
+    let advice = ": ask an admin to do it, or for a certificate with --host-access";
+    format!("with the permissions `{rights}`, {why}{}", if rights.is_kept_from_hosts() { advice } else { "" })
 }
 
 fn beyond(rights: &Rights, why: &str) -> Status {
-    Status::permission_denied(format!("with the permissions `{rights}`, {why}"))
+    Status::permission_denied(refusal(rights, why))
 }
 
 /// Adds the caller's rights to a call that is forwarded.
@@ -148,12 +181,14 @@ pub async fn confined(
     request: Request,
     members: Option<Arc<dyn Membership>>,
 ) -> Result<Response, Infallible> {
-    within(request, members, move |request| calls.oneshot(request)).await
+    within(request, members, Some(calls.clone()), move |request| calls.oneshot(request)).await
 }
 
+/// `own`: the API of this node, if that answers the call.
 async fn within<E, F>(
     request: Request,
     members: Option<Arc<dyn Membership>>,
+    own: Option<Calls>,
     call: impl FnOnce(Request) -> F,
 ) -> Result<Response, E>
 where
@@ -162,7 +197,11 @@ where
     let limited = of_call(request.extensions()).cloned();
     let Some(rights) = limited else { return call(request).await };
     let scope = Scope { rights, members };
-    let (request, filter) = match scope.admit(request).await {
+    let admitted = async {
+        let (request, filter) = scope.admit(request).await?;
+        Ok::<_, Status>((Box::pin(host::admit(&scope, own, request)).await?, filter))
+    };
+    let (request, filter) = match admitted.await {
         Ok(admitted) => admitted,
         Err(status) => return Ok(status.into_http()),
     };
@@ -171,9 +210,9 @@ where
     // The renewal of the user's own certificate changes the cluster's list of them.
     let is_whole =
         scope.rights.stacks().is_empty() || request.uri().path().ends_with("/RenewAdminCertificate");
-    let mut response = match is_whole {
+    let mut response = match is_whole && !scope.rights.is_kept_from_hosts() {
         true => call(request).await?,
-        false => STACKS.scope(scope.rights.clone(), call(request)).await?,
+        false => CONFINED.scope(scope.rights.clone(), call(request)).await?,
     };
     if let Some(filter) = filter.filter(|_| !is_whole) {
         response = response::filtered(response, move |message| filter(&scope, message));
@@ -233,7 +272,7 @@ impl Keeper for Confine {
     where
         S: Service<Request, Response = Response, Future: Send, Error: Send> + Send,
     {
-        within(request, Some(self.members), move |request| service.call(request)).await
+        within(request, Some(self.members), None, move |request| service.call(request)).await
     }
 }
 

@@ -7,6 +7,7 @@ use swarm_identity::credentials::certs_from_pem;
 use swarm_identity::peer::PeerIdentity;
 use swarm_identity::role::Role;
 use swarm_manager_core::control;
+use swarm_manager_core::control::host_limit::grant::Grant as HostGrant;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
@@ -35,6 +36,7 @@ pub(super) async fn issue(
         "" => Rights::default(),
         text => text.parse::<Rights>().map_err(|e| Status::invalid_argument(format!("rights: {e}")))?,
     };
+    let rights = HostGrant::of(request.host_access).to_name(cluster, name.as_str(), rights);
     let (response, issued) = sign(shared, cluster, name, &rights, ttl, &request.csr)?;
     let certificate = AdminCertificate {
         name,

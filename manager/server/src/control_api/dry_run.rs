@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::admission::change_warnings;
-use swarm_manager_core::control::{self, Denied, resolve, stack_limit};
+use swarm_manager_core::control::{self, Denied, resolve};
 use swarm_manager_core::dry_run::{DryRun, Step, upgrade_node};
 use swarm_manager_core::node::promotion::Member;
 use swarm_manager_core::service::rebalance;
@@ -65,6 +65,7 @@ pub(super) async fn run(
     let caller = Caller {
         level: shared.state.level(),
         stacks: user_rights::stacks(),
+        confinement: user_rights::confinement(),
         is_web_login: crate::call::author::is_web_login(),
         with_changes: request.with_changes,
     };
@@ -102,6 +103,8 @@ struct Caller {
     level: u32,
     /// Rights of a user who is limited to stacks.
     stacks: Option<Rights>,
+    /// Rights of a user whose changes are checked.
+    confinement: Option<Rights>,
     is_web_login: bool,
     with_changes: bool,
 }
@@ -118,12 +121,12 @@ impl Caller {
         context: &mut Context<'_>,
         command: Command,
     ) -> Result<Vec<String>, Denied> {
-        let Some(rights) = &self.stacks else { return write(draft, context, command) };
-        draft.set_by_stack_user(self.level);
+        let Some(rights) = &self.confinement else { return write(draft, context, command) };
+        if self.stacks.is_some() {
+            draft.set_by_stack_user(self.level);
+        }
         let warnings = write(draft, context, command)?;
-        stack_limit::mark(draft);
-        let beyond = |why| Denied::Precondition(format!("with the permissions `{rights}`, {why}"));
-        stack_limit::check(draft, rights).map(|()| warnings).map_err(beyond)
+        user_rights::confine(draft, rights).map(|()| warnings).map_err(Denied::Precondition)
     }
 
     /// Returns the specs that differ after a command.

@@ -30,7 +30,8 @@ pub(super) async fn load(
     let nodes = image::nodes(view, &header.nodes)?;
     let id = shared.new_id();
     let transfer = shared.transfers.receive(id.clone(), &mut chunks).await?;
-    let progress = image::everywhere(shared, view, nodes, &ImageCall::Load(id), transfer);
+    let call = ImageCall::Load { transfer: id, protected_images: header.protected_images };
+    let progress = image::everywhere(shared, view, nodes, &call, transfer);
     Ok(if header.nodes.is_empty() { outdated::mark_after(shared, progress, None) } else { progress })
 }
 

@@ -107,7 +107,24 @@ fn passed_on_by(request: &Request) -> Option<NodeId> {
 }
 
 /// Returns the first message of a call, and the complete body.
-pub(crate) async fn first_message(mut body: Body) -> Result<(Bytes, Body), Status> {
+pub(crate) async fn first_message(body: Body) -> Result<(Bytes, Body), Status> {
+    let (message, rest) = split_first(body).await?;
+    Ok((message.clone(), prepend(message, rest)))
+}
+
+/// Returns a body that begins with this message.
+pub(crate) fn prepend(message: Bytes, rest: Body) -> Body {
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    before([[&[0], length.as_slice()].concat().into(), message], rest)
+}
+
+fn before<const N: usize>(parts: [Bytes; N], rest: Body) -> Body {
+    let frames = parts.into_iter().filter(|part| !part.is_empty()).map(|part| Ok(Frame::data(part)));
+    Body::new(StreamBody::new(stream::iter(frames).chain(BodyStream::new(rest))))
+}
+
+/// Returns the first message of a call, and the body after it.
+pub(crate) async fn split_first(mut body: Body) -> Result<(Bytes, Body), Status> {
     /// Length of the gRPC prefix: a byte for compression, and the message's length in four bytes.
     const PREFIX: usize = 5;
     let mut start = BytesMut::new();
@@ -119,9 +136,10 @@ pub(crate) async fn first_message(mut body: Body) -> Result<(Bytes, Body), Statu
             }
             if start.len() >= PREFIX + length {
                 let start = start.freeze();
-                let message = start.slice(PREFIX..PREFIX + length);
-                let first = stream::once(std::future::ready(Ok(Frame::data(start))));
-                return Ok((message, Body::new(StreamBody::new(first.chain(BodyStream::new(body))))));
+                return Ok((
+                    start.slice(PREFIX..PREFIX + length),
+                    before([start.slice(PREFIX + length..)], body),
+                ));
             }
         }
         match body.frame().await {

@@ -77,8 +77,11 @@ pub(crate) type Messages<T> = BoxStream<'static, Result<T, Failure>>;
 /// Call that changes or looks up an image.
 #[derive(Debug, Clone)]
 pub(crate) enum ImageCall {
-    /// Loads the archive of the transfer with this id.
-    Load(String),
+    /// Loads the archive of the transfer with this id, unless it has one of the protected names.
+    Load {
+        transfer: String,
+        protected_images: Vec<String>,
+    },
     Pull(v1::PullOwnImageRequest),
     Find(v1::FindImageRequest),
     Remove(v1::RemoveOwnImageRequest),
@@ -138,7 +141,7 @@ impl CalledNode {
         self.shared.own_node_api(self.node).await.map_err(|_| Failure::Gone)
     }
 
-    fn load(self, transfer: String) -> Messages<v1::ImageProgress> {
+    fn load(self, transfer: String, protected_images: Vec<String>) -> Messages<v1::ImageProgress> {
         Box::pin(async_stream::try_stream! {
             let (mut client, _connection) = self.own_client().await?;
             let path = self.shared.transfers.path(&transfer).ok_or(Failure::Gone)?;
@@ -146,7 +149,8 @@ impl CalledNode {
             let file = File::open(&path).await.map_err(unreadable)?;
             let size = file.metadata().await.map_err(unreadable)?.len();
             let sent = Arc::new(AtomicU64::new(0));
-            let loading = client.load_own_images(archive(file, Arc::clone(&sent)));
+            let first = stream::once(ready(v1::LoadOwnImagesRequest { protected_images, ..Default::default() }));
+            let loading = client.load_own_images(first.chain(archive(file, Arc::clone(&sent))));
             tokio::pin!(loading);
             let loaded = loop {
                 let loaded = tokio::select! {
@@ -200,7 +204,7 @@ fn archive(
         ready(match piece {
             Ok(data) => {
                 sent.fetch_add(data.len() as u64, Ordering::Relaxed);
-                Some(v1::LoadOwnImagesRequest { data })
+                Some(v1::LoadOwnImagesRequest { data, ..Default::default() })
             }
             // A stream of requests cannot contain an error. The node refuses an archive that is cut off.
             Err(e) => {
@@ -215,7 +219,7 @@ impl NodeClient for CalledNode {
     fn image(&self, call: ImageCall) -> Messages<v1::ImageProgress> {
         let node = self.clone();
         match call {
-            ImageCall::Load(transfer) => node.load(transfer),
+            ImageCall::Load { transfer, protected_images } => node.load(transfer, protected_images),
             ImageCall::Pull(request) => stream::once(node.pull(request)).boxed(),
             ImageCall::Find(request) => stream::once(node.find(request)).boxed(),
             ImageCall::Remove(request) => stream::once(node.remove(request)).boxed(),

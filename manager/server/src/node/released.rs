@@ -64,7 +64,9 @@ impl ReleasedNode {
 impl NodeClient for ReleasedNode {
     fn image(&self, call: ImageCall) -> Messages<v1::ImageProgress> {
         let command = match call {
-            ImageCall::Load(transfer_id) => Command::LoadImage(v1::LoadImage { transfer_id }),
+            ImageCall::Load { transfer: transfer_id, .. } => {
+                Command::LoadImage(v1::LoadImage { transfer_id })
+            }
             ImageCall::Pull(v1::PullOwnImageRequest { image, auth, .. }) => {
                 Command::PullImage(v1::PullImage { image, auth, only_look: false })
             }

@@ -228,9 +228,9 @@ pub(crate) async fn roll_back(
 ) -> Result<(Outcome, Vec<v1::RolledBackVolume>), Status> {
     let (over, replaced) = (shared.leader.over(), request.replaced);
     let (writer, shared) = (Arc::clone(shared), Arc::clone(shared));
-    let write = Box::pin(crate::call::author::inherit(async move {
+    let write = Box::pin(crate::call::author::inherit(user_rights::inherit(async move {
         writer.write(|draft, context| begin(draft, &request, context)).await
-    }));
+    })));
     let (sender, receiver) = oneshot::channel();
     let work = Box::pin(async move {
         let written = write.await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_manager_core::control::host_limit::grant::Grant;
 use swarm_manager_core::web::{self, login, sso};
 use swarm_manager_sso::Discovered;
 use swarm_proto::v1;
@@ -32,11 +33,19 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         };
         let (token, proof) = super::new_token(super::Use::Invitation, None)?;
         let invited = self.0.write(|draft, _| {
+            let cluster = draft.cluster().cloned().unwrap_or_default();
+            let rights = Grant::of(request.host_access).to_name(&cluster, &request.user, rights.clone());
             let (expires, warnings) = login::invite(draft, &proof, &request.user, &rights, ttl)?;
-            Ok((web::host(draft).unwrap_or_default().to_owned(), expires, warnings))
+            let (token, domain) = (token.clone(), web::host(draft).unwrap_or_default().to_owned());
+            Ok(v1::InviteResponse {
+                token,
+                domain,
+                expires_ms: expires.0,
+                warnings,
+                rights: rights.to_string(),
+            })
         });
-        let (domain, expires, warnings) = invited.await?;
-        Ok(Response::new(v1::InviteResponse { token, domain, expires_ms: expires.0, warnings }))
+        invited.await.map(Response::new)
     }
 
     async fn list_logins(
@@ -63,10 +72,11 @@ impl v1::web_admin_server::WebAdmin for WebAdminApi {
         &self,
         request: Request<v1::SetSsoRequest>,
     ) -> Result<Response<v1::SetSsoResponse>, Status> {
-        let mut given =
-            request.into_inner().provider.map(Provider::try_from).transpose().map_err(malformed)?;
+        let v1::SetSsoRequest { provider, host_access } = request.into_inner();
+        let mut given = provider.map(Provider::try_from).transpose().map_err(malformed)?;
         if let Some(given) = &mut given {
             self.0.barrier().await?;
+            sso::limit_rules(&self.0.state.view(), given, Grant::of(host_access));
             let merged = sso::merge(&self.0.state.view(), given).map_err(|e| denied(&e))?;
             let found = Discovered::fetch_either(&merged).await.map_err(|e| {
                 Status::failed_precondition(format!("{e}. Check --issuer, and for a private CA, use --ca"))

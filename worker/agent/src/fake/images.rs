@@ -19,13 +19,20 @@ fn unsupported<T>(action: &str) -> Result<T, ExecError> {
 
 /// Simulated image store. An archive consists of the image's reference as text.
 impl ImageService for FakeExecutor {
-    fn load(&self, mut archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
+    fn load_except(
+        &self,
+        mut archive: ArchiveStream,
+        protected: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
         async move {
             let mut bytes = Vec::new();
             while let Some(chunk) = archive.next().await {
                 bytes.extend_from_slice(&chunk.map_err(|e| ExecError::Temporary(e.to_string()))?);
             }
             let text = String::from_utf8(bytes).map_err(|_| ExecError::Fatal("no image archive".into()))?;
+            if protected.iter().any(|name| name == text.trim()) {
+                return Err(ExecError::Fatal(format!("{text} belongs to a service with host access")));
+            }
             Ok(vec![self.add_image(text.trim())])
         }
         .boxed()

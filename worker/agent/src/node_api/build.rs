@@ -37,7 +37,7 @@ pub(super) async fn build_image(
         return Err(Status::invalid_argument("the first message must contain the build request"));
     };
     let (client, mut questions) = BuildClient::channel();
-    let client = header.answers.then_some(client);
+    let (client, is_confined) = (header.answers.then_some(client), header.confined);
     let (chunks, context) = mpsc::channel(4);
     let mut events = executor.images().build(build_in(header, client)?, ReceiverStream::new(context).boxed());
     let answers = async_stream::stream! {
@@ -52,7 +52,8 @@ pub(super) async fn build_image(
                     open.close();
                 }
                 Some(question) = questions.recv() => {
-                    if let Some(question) = open.add(question) {
+                    let question = if is_confined { without_ssh(question) } else { Some(question) };
+                    if let Some(question) = question.and_then(|question| open.add(question)) {
                         let message = Some(Output::Question(question));
                         yield Ok(v1::BuildImageResponse { message, ..Default::default() });
                     }
@@ -65,6 +66,14 @@ pub(super) async fn build_image(
         }
     };
     Ok(answers.boxed())
+}
+
+/// Refuses a question about an SSH agent, and returns any other. The answer could be the path of any socket of the host.
+fn without_ssh(question: BuildQuestion) -> Option<BuildQuestion> {
+    let BuildQuestion::SshAgent(_, to) = question else { return Some(question) };
+    // An error means that the build no longer waits.
+    drop(to.send(Err("SSH agents need a certificate with --host-access".to_owned())));
+    None
 }
 
 /// Passes on the context and the answers, until the client ends its stream.
@@ -193,6 +202,7 @@ fn build_in(header: v1::BuildHeader, client: Option<BuildClient>) -> Result<Buil
         no_cache: header.no_cache,
         pull: header.pull,
         host_userns: header.host_userns,
+        needs_user_namespace: header.confined,
         platform: header.platform,
         no_network,
         host_network,

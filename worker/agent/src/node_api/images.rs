@@ -15,13 +15,17 @@ pub(super) fn login(auth: v1::RegistryAuth) -> RegistryAuth {
 
 pub(super) async fn load(
     executor: &dyn Executor,
-    requests: Streaming<v1::LoadOwnImagesRequest>,
+    mut requests: Streaming<v1::LoadOwnImagesRequest>,
 ) -> Result<v1::LoadOwnImagesResponse, Status> {
+    let mut first = requests.message().await?.unwrap_or_default();
+    let protected = std::mem::take(&mut first.protected_images);
+    let requests = futures::stream::iter((!first.data.is_empty()).then_some(Ok(first))).chain(requests);
     let piece = |piece: Result<v1::LoadOwnImagesRequest, Status>| match piece {
         Ok(piece) => Ok(piece.data),
         Err(e) => Err(std::io::Error::other(format!("receive the archive: {}", e.message()))),
     };
-    let images = executor.images().load(requests.map(piece).boxed()).await.map_err(status)?;
+    let images =
+        executor.images().load_except(requests.map(piece).boxed(), protected).await.map_err(status)?;
     Ok(v1::LoadOwnImagesResponse { images: images.iter().map(Into::into).collect() })
 }
 

@@ -109,9 +109,15 @@ pub(super) fn write(
 ) -> Answers<v1::WriteOwnVolumeResponse> {
     Box::pin(try_stream! {
         let mut writer = executor.volumes().writer();
+        let mut subject = None;
         while let Some(request) = requests.message().await? {
             match request.message {
                 Some(Input::Start(start)) => {
+                    // The caller's rights were checked for the first message.
+                    let this = (start.name.clone(), start.options.clone());
+                    if *subject.get_or_insert_with(|| this.clone()) != this {
+                        Err(Status::invalid_argument("all passes of a copy must be of the same volume"))?;
+                    }
                     let pieces = requests.by_ref().map(piece_in);
                     let content = write_pass(writer.as_mut(), start_in(start)?, pieces).await?;
                     yield v1::WriteOwnVolumeResponse { content: Some(content_out(content)) };

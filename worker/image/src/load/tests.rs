@@ -330,12 +330,12 @@ proptest! {
     fn noise_never_panics(noise in proptest::collection::vec(any::<u8>(), 0..2000), at in 0usize..12_000, packed in 0usize..3) {
         let how = [Compression::Plain, Compression::Gzip, Compression::Zstd][packed];
         let (_dir, store) = store();
-        drop(load(&store, &noise[..], None));
+        drop(load(&store, &noise[..], None, &[]));
         let mut archive = docker_archive(&["web:1"], &layers());
         for (n, byte) in noise.iter().take(40).enumerate() {
             if let Some(place) = archive.get_mut(at + n) { *place = *byte; }
         }
-        drop(load(&store, &pack(&archive, how)[..], None));
+        drop(load(&store, &pack(&archive, how)[..], None, &[]));
     }
 }
 

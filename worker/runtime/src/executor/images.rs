@@ -152,9 +152,13 @@ fn not_exported(error: ExportError) -> ExecError {
 }
 
 impl ImageService for NodeImages {
-    fn load(&self, archive: ArchiveStream) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
+    fn load_except(
+        &self,
+        archive: ArchiveStream,
+        protected: Vec<String>,
+    ) -> BoxFuture<'_, Result<Vec<ImageInfo>, ExecError>> {
         Box::pin(async move {
-            let loaded = self.store.load_archive(StreamReader::new(archive)).await;
+            let loaded = self.store.load_except(StreamReader::new(archive), protected).await;
             if loaded.as_ref().is_err_and(|e| e.is_disk_full()) {
                 // For the user's next attempt: the archive cannot be read again.
                 self.collector.collect(self.collector.rules.after_failed_pull()).await;

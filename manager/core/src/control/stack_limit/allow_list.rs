@@ -29,7 +29,7 @@ use swarm_types::task::TaskSpec;
 use swarm_types::volume::{LOCAL, Volume, VolumeSpec, standby};
 
 use super::super::registry_login;
-use super::{Kind, domain_rule, is_visible, owns_volume};
+use super::{Kind, domain_rule, is_visible, name_rule, owns_volume};
 use crate::allocator::subnet::address_pools;
 use crate::domain::{certificate, label_domain};
 use crate::store::{Draft, View};
@@ -72,7 +72,7 @@ const LOG_OPTIONS: [&str; 14] = [
 const PLACEHOLDERS: [&str; 3] = ["{{.Task.Slot}}", "{{.Node.Hostname}}", "{{.Node.ID}}"];
 
 /// Returns the first setting that is set.
-fn first<const N: usize>(settings: [(bool, &str); N]) -> Option<String> {
+pub(in crate::control) fn first<const N: usize>(settings: [(bool, &str); N]) -> Option<String> {
     settings.into_iter().find(|(is_set, _)| *is_set).map(|(_, setting)| setting.to_owned())
 }
 
@@ -134,7 +134,7 @@ pub(super) fn service(
 }
 
 /// Returns an option of a single log driver, such as its address, unless all of them are as an admin has set them.
-fn log_option(old: Option<&LogDriver>, new: &LogDriver) -> Option<String> {
+pub fn log_option(old: Option<&LogDriver>, new: &LogDriver) -> Option<String> {
     fn of_driver(log: &LogDriver) -> impl Iterator<Item = (&String, &String)> {
         log.options.iter().filter(|(key, _)| !LOG_OPTIONS.contains(&key.as_str()))
     }
@@ -198,6 +198,17 @@ pub fn forbidden(view: &View, rights: &Rights, service: &str, task: &TaskSpec) -
 }
 
 fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) -> Option<String> {
+    let is_joined = matches!(spec.network, ContainerNetwork::Container(_));
+    let mut files = spec.data.iter().filter_map(|reference| view.data_object(&reference.id));
+    let file = files.find(|file| !rights.owns(&file.spec.annotations.labels));
+    of_host(spec)
+        .or_else(|| first([(is_joined, "the network of another container")]))
+        .or_else(|| spec.mounts.iter().find_map(|one| mount(view, rights, service, one)))
+        .or_else(|| file.map(|file| outside(file.kind.as_str(), &file.spec.annotations.name)))
+}
+
+/// Returns a setting with which a container reaches its host. The caller checks the mounts, and the secrets and configs.
+pub(in crate::control) fn of_host(spec: &ContainerSpec) -> Option<String> {
     let ContainerSpec {
         // Any but that of the web interface.
         image: _,
@@ -212,13 +223,13 @@ fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) 
         sysctls: _,
         // `service` checks these.
         labels: _,
-        mounts,
+        mounts: _,
         stop_signal: _,
         stop_grace_period: _,
         read_only: _,
         network,
         hosts: _,
-        data,
+        data: _,
         health: _,
         tty: _,
         no_pull: _,
@@ -233,21 +244,16 @@ fn container(view: &View, rights: &Rights, service: &str, spec: &ContainerSpec) 
         // The node sends the lines, so a program in the task gains nothing. `log_option` checks changes.
         log: LogDriver { name: _, options: _ },
     } = spec;
-    let is_shared = match network {
-        ContainerNetwork::Loopback | ContainerNetwork::Bridge => false,
-        ContainerNetwork::Host | ContainerNetwork::Container(_) => true,
+    let is_of_host = match network {
+        ContainerNetwork::Loopback | ContainerNetwork::Bridge | ContainerNetwork::Container(_) => false,
+        ContainerNetwork::Host => true,
     };
     let settings = [
-        (is_shared, "the network of the host or of another container"),
+        (is_of_host, "the network of the host"),
         (*oom_score_adj < 0, "a negative oom-score-adj"),
         (spec.is_web_interface(), "the image of the web interface"),
     ];
-    let mut files = data.iter().filter_map(|reference| view.data_object(&reference.id));
-    let file = files.find(|file| !rights.owns(&file.spec.annotations.labels));
-    privileges(granted)
-        .or_else(|| first(settings))
-        .or_else(|| mounts.iter().find_map(|one| mount(view, rights, service, one)))
-        .or_else(|| file.map(|file| outside(file.kind.as_str(), &file.spec.annotations.name)))
+    privileges(granted).or_else(|| first(settings))
 }
 
 fn privileges(privileges: &Privileges) -> Option<String> {
@@ -298,7 +304,7 @@ fn mount(view: &View, rights: &Rights, service: &str, mount: &Mount) -> Option<S
     // Options can make a volume of any path or disk. Those of a defined volume are an admin's.
     let may_mount = match view.volume_by_name(source) {
         Some(known)
-            if owns_volume(rights, known) && (options.is_empty() || *options == known.spec.options) =>
+            if owns_volume(view, rights, known) && (options.is_empty() || *options == known.spec.options) =>
         {
             return None;
         }
@@ -325,17 +331,24 @@ fn is_own_name(view: &View, rights: &Rights, name: &str) -> bool {
     let rest = PLACEHOLDERS.iter().fold(name.to_owned(), |rest, known| rest.replace(*known, ""));
     let may_be_meant = |other: &&Arc<Volume>| other.spec.annotations.name.starts_with(fixed);
     name.is_empty()
-        || (rights.owns_name(fixed)
+        || (name_rule::owns_name(view, rights, fixed)
             && !rest.contains("{{")
-            && view.volumes().filter(may_be_meant).all(|other| owns_volume(rights, other)))
+            && view.volumes().filter(may_be_meant).all(|other| owns_volume(view, rights, other)))
 }
 
 /// Returns a setting of a new network that the user may not have. `view` has the network.
 pub(super) fn network(view: &View, rights: &Rights, spec: &NetworkSpec) -> Option<String> {
+    network_of_host(spec)
+        .or_else(|| label(rights, None, &spec.annotations.labels))
+        .or_else(|| spec.subnets.iter().find_map(|one| subnet(view, rights, &one.subnet)))
+}
+
+/// Returns a setting with which a network of the cluster reaches the hosts. The caller checks the labels and subnets.
+pub(in crate::control) fn network_of_host(spec: &NetworkSpec) -> Option<String> {
     let NetworkSpec {
-        annotations,
+        annotations: _,
         driver,
-        subnets,
+        subnets: _,
         ipv6: _,
         internal: _,
         attachable: _,
@@ -353,8 +366,6 @@ pub(super) fn network(view: &View, rights: &Rights, spec: &NetworkSpec) -> Optio
         (!options.is_empty() || !config_from.is_empty(), "driver options"),
     ];
     first(settings)
-        .or_else(|| label(rights, None, &annotations.labels))
-        .or_else(|| subnets.iter().find_map(|one| subnet(view, rights, &one.subnet)))
 }
 
 /// Limits the subnets that the user has chosen to a quarter of each address pool: a few large ones would leave none for other stacks.

@@ -15,6 +15,7 @@ use swarm_types::network::endpoint::Port;
 use swarm_types::rights::{Rights, redact};
 use swarm_types::service::{Service, ServiceSpec};
 
+use super::name_rule;
 use crate::domain::{access, certificate, label_domain};
 use crate::store::{Draft, View};
 
@@ -237,7 +238,7 @@ pub(super) fn port(view: &View, rights: &Rights, old: Option<&ServiceSpec>, new:
 pub(super) fn login(view: &View, rights: &Rights, url: &Url, is_from_label: bool) -> Option<String> {
     let is_own = url.service().is_some_and(|name| match view.service_by_name(name) {
         Some(service) => rights.owns(&service.spec.annotations.labels),
-        None => rights.owns_name(name),
+        None => name_rule::owns_name(view, rights, name),
     });
     // Labels may name a middleware of the cluster or of another stack, whose address the user has not chosen. The host in a
     // label may be an alias, so only the port is compared.
@@ -264,7 +265,8 @@ pub(super) fn login_label(
         };
         let mut own = view.services().filter(|one| rights.owns(&one.spec.annotations.labels));
         !host.contains('.')
-            && (rights.owns_name(host) || own.any(|one| has_name(&one.spec) || has_name(one.newest_spec())))
+            && (name_rule::owns_name(view, rights, host)
+                || own.any(|one| has_name(&one.spec) || has_name(one.newest_spec())))
     };
     let before: Vec<(String, &str)> = old.into_iter().flat_map(middlewares_of).collect();
     let added = middlewares_of(new).filter(|label| !before.contains(label));

@@ -161,10 +161,10 @@ pub(super) fn check_ps(rights: &Rights, first: &Bytes) -> Result<(), Status> {
 
 /// Returns the refusal of a call whose row in the table has no rule.
 pub(super) fn no_rule(rpc: &str) -> Status {
-    Status::permission_denied(format!("{rpc} cannot be limited to stacks"))
+    Status::permission_denied(format!("{rpc} cannot be limited to stacks, or kept from the hosts"))
 }
 
-fn read<M: Message + Default>(first: &Bytes) -> Result<M, Status> {
+pub(super) fn read<M: Message + Default>(first: &Bytes) -> Result<M, Status> {
     M::decode(first.clone()).map_err(|e| Status::invalid_argument(format!("read the request: {e}")))
 }
 

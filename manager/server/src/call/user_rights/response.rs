@@ -87,7 +87,7 @@ fn of_node(rpc: &str) -> Option<Filter> {
         }
         "NodeApi/ListOwnVolumes" => |s, m| {
             edit(m, |r: &mut v1::ListOwnVolumesResponse| {
-                r.volumes.retain(|one| s.rights.owns_volume(&one.name, &one.labels))
+                r.volumes.retain(|one| s.owns_volume(&one.name, &one.labels))
             })
         },
         "Standalone/ListContainers" => |s, m| {
@@ -203,7 +203,11 @@ impl Scope {
 
     fn has_volume(&self, volume: &v1::Volume) -> bool {
         let annotations = volume.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-        annotations.is_some_and(|annotations| self.rights.owns_volume(&annotations.name, &annotations.labels))
+        annotations.is_some_and(|annotations| self.owns_volume(&annotations.name, &annotations.labels))
+    }
+
+    fn owns_volume(&self, name: &str, labels: &Labels) -> bool {
+        stack_limit::name_rule::owns_volume(&self.view(), &self.rights, name, labels)
     }
 
     fn has_effect(&self, effect: &v1::LossEffect) -> bool {
@@ -251,6 +255,7 @@ impl Scope {
         cluster.admin_certificates.retain(|_, one| one.rights.parse::<Rights>().is_ok_and(is_near));
         cluster.revoked_admins.clear();
         cluster.suspension = None;
+        cluster.host_operators.clear();
     }
 }
 

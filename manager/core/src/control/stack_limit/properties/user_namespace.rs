@@ -1,6 +1,7 @@
 //! Examples of the user namespaces that the services of the operator require.
 
 use super::*;
+use swarm_types::service::UpdateState;
 
 #[test]
 fn an_exemption_survives_the_deploys_of_the_user() {
