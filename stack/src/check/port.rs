@@ -15,7 +15,8 @@ type Known<'a> = (&'a str, Position, endpoint::Port);
 pub(super) fn twice(project: &Project, context: &mut Context<'_>) {
     let mut known: BTreeMap<(u16, Protocol), Vec<Known<'_>>> = BTreeMap::new();
     for (name, service) in &project.services {
-        for (at, port) in service.ports.iter().map(|port| (port.at, port.spec())) {
+        let ports = service.ports.iter().filter(|port| !port.is_covered_by(&service.ports));
+        for (at, port) in ports.map(|port| (port.at, port.spec())) {
             let others = known.entry((port.published, port.protocol)).or_default();
             if port.published == 0 || others.iter().any(|(other, _, same)| other == name && *same == port) {
                 continue;

@@ -112,6 +112,16 @@ impl Port {
         self.host_ip.and_then(|ip| ip.0)
     }
 
+    /// True for a port on `0.0.0.0` or `[::]` that adds nothing, because the service also has it on all addresses.
+    pub(crate) fn is_covered_by(&self, all: &[Port]) -> bool {
+        let whole = endpoint::Port { host_ip: None, ..self.spec() };
+        let is_wildcard = self.address().is_some_and(|ip| ip.is_unspecified());
+        is_wildcard
+            && whole.published != 0
+            && !self.has_sources()
+            && all.iter().any(|other| other.spec() == whole)
+    }
+
     /// Returns the port for the service's spec.
     pub(crate) fn spec(&self) -> endpoint::Port {
         endpoint::Port {

@@ -275,7 +275,11 @@ fn endpoint(
         _ => {
             // A port that is written twice is published once.
             let mut known = BTreeSet::new();
-            let ports = service.ports.iter().map(model::Port::spec);
+            let ports = service
+                .ports
+                .iter()
+                .filter(|port| !port.is_covered_by(&service.ports))
+                .map(model::Port::spec);
             ports.filter(|port| port.published == 0 || known.insert(*port)).collect()
         }
     };

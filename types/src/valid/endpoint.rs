@@ -142,7 +142,7 @@ mod tests {
     fn ports_that_cannot_be() {
         assert!(ports(&[port(80, 0)]).contains("target port"));
         let on = |ip: &str| ports(&[Port { host_ip: Some(ip.parse().unwrap()), ..port(80, 80) }]);
-        assert!(on("0.0.0.0").contains("omit it") && on("::").contains("omit it"));
+        assert_eq!([on("0.0.0.0"), on("::")], ["", ""]);
         assert!(on("224.0.0.1").contains("not a host address"));
         assert_eq!(on("127.0.0.1"), "");
     }

@@ -94,7 +94,7 @@ pub(super) const VALUES: &[(Kind, &str, Option<&str>)] = &[
     (Ports, "8080:80", Some("8080:80/tcp")),
     (Ports, "53:53/UDP", Some("53:53/udp")),
     (Ports, "127.0.0.1:8080:80", Some("127.0.0.1 8080:80/tcp")),
-    (Ports, "0.0.0.0:8080:80", Some("8080:80/tcp")),
+    (Ports, "0.0.0.0:8080:80", Some("0.0.0.0 8080:80/tcp")),
     (Ports, "[::1]:8080:80", Some("::1 8080:80/tcp")),
     (Ports, "8000-8001:80-81", Some("8000:80/tcp 8001:81/tcp")),
     (Ports, "8000-8002:80", Some("8000:80/tcp 8001:80/tcp 8002:80/tcp")),

@@ -24,17 +24,21 @@ use super::sandbox::DSTNAT;
 /// Address from which the host's relays connect for clients from outside.
 pub const FOR_OUTSIDERS: Ipv4Addr = Ipv4Addr::new(127, 6, 0, 2);
 
-/// Returns the rule that gives these clients a source that no program takes for a private one. 192.88.99.0/24 is withdrawn
+/// Returns the source that programs see for these clients, which none takes for a private one. 192.88.99.0/24 is withdrawn
 /// (RFC 7526), so it hides no host, and unlike other reserved ranges it is in no common list of private addresses. `own`, the
 /// host's address on the network, keeps the connections of several nodes apart.
-pub(crate) fn public_source(to_network: Statement, own: IpAddr) -> Rule {
+pub fn public_addr(own: IpAddr) -> IpAddr {
     let last = match own {
         IpAddr::V4(addr) => addr.octets()[3],
         IpAddr::V6(addr) => addr.octets()[15],
     };
+    [192, 88, 99, last].into()
+}
+
+/// Returns the rule that gives these clients that source.
+pub(crate) fn public_source(to_network: Statement, own: IpAddr) -> Rule {
     let from_relay = Statement::is(Field::IpSaddr, IpAddr::from(FOR_OUTSIDERS));
-    Rule::new([to_network, from_relay, Statement::Snat([192, 88, 99, last].into())])
-        .comment("a relayed IPv6 client")
+    Rule::new([to_network, from_relay, Statement::Snat(public_addr(own))]).comment("a relayed IPv6 client")
 }
 
 /// Port of a task that IPv6 clients connect to.

@@ -19,6 +19,7 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_worker_network_plan::address::Version;
 use swarm_worker_network_plan::port::{Arrival, PortKey};
+use swarm_worker_network_plan::relay;
 use swarm_worker_network_plan::service::shares;
 
 use super::rules::{self, Chain};
@@ -68,7 +69,7 @@ struct Entry {
 enum Outside {
     /// Address of the client.
     Client,
-    /// Address of the node, which forwards the connection itself, because an ingress network without IPv6 cannot carry
+    /// Address of the node's relay, which forwards the connection, because an ingress network without IPv6 cannot carry
     /// the client's address.
     Node(IpAddr),
     /// None: the connection is refused.
@@ -296,7 +297,11 @@ impl World<'_> {
         let subnets = ingress.map(|network| network.subnets).unwrap_or_default();
         match PortKey::of(port).map_or(Arrival::Refused, |key| key.arrival(version, &subnets)) {
             Arrival::Led => Outside::Client,
-            Arrival::Carried => Version::V4.first(&node.entry).map_or(Outside::Refused, Outside::Node),
+            Arrival::Carried => {
+                let is_local = port.host_ip.is_some_and(|ip| ip.is_loopback());
+                let source = |own| if is_local { own } else { relay::public_addr(own) };
+                Version::V4.first(&node.entry).map(source).map_or(Outside::Refused, Outside::Node)
+            }
             Arrival::Refused => Outside::Refused,
         }
     }
@@ -541,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn without_ipv6_on_the_ingress_network_its_clients_are_seen_as_the_node() {
+    fn without_ipv6_on_the_ingress_network_its_clients_have_the_address_of_the_relay() {
         let (mut nodes, mut ingress) = ([node("m1", 1, "1")], network("ingress", "ingress", true));
         let own = ["192.0.2.1/24", "2001:db8::1/64"]
             .map(|net| SitePrefix { kind: SiteKind::Address, net: net.parse().unwrap() });
@@ -556,11 +561,11 @@ mod tests {
             (way.entries[0].outside_in_words(), way.json()["Entries"][0]["Sources"].to_string())
         };
         let (words, json) = seen("8080:80", Protocol::Tcp);
-        assert_eq!(words, "IPv4: its own address, IPv6: 10.255.0.1");
-        assert_eq!(json, r#"{"OutsideIPv4":"client","OutsideIPv6":"10.255.0.1","Own":["10.255.0.1"]}"#);
+        assert_eq!(words, "IPv4: its own address, IPv6: 192.88.99.1");
+        assert_eq!(json, r#"{"OutsideIPv4":"client","OutsideIPv6":"192.88.99.1","Own":["10.255.0.1"]}"#);
         assert_eq!(seen("8080:80/sctp", Protocol::Sctp).0, "IPv4: its own address, IPv6: refused");
         assert_eq!(seen("192.0.2.1:8080:80", Protocol::Tcp).0, "its own address");
-        assert_eq!(seen("[2001:db8::1]:8080:80", Protocol::Tcp).0, "refused");
+        assert_eq!(seen("[2001:db8::1]:8080:80", Protocol::Tcp).0, "192.88.99.1");
         let elsewhere = service("192.0.2.2:8080:80");
         let world =
             World { service: &elsewhere, tasks: &[], nodes: &nodes, problems: &[], networks: &networks };

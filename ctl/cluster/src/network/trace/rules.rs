@@ -117,7 +117,8 @@ mod tests {
         let both = ["nft list chain ip sw_host p_tcp_80", "nft list chain ip6 sw_host p_tcp_80"];
         assert_eq!(commands(None), both);
         assert_eq!(commands(Some("0.0.0.0")), both[..1]);
-        assert_eq!(commands(Some("::")), both[1..]);
+        // The chain of IPv4 serves the relay.
+        assert_eq!(commands(Some("::")), both.map(|command| format!("{command}_88201fb960ff6465")));
         // A socket on the node forwards these connections to a loopback address of the port, which has a chain of its
         // own.
         assert_eq!(commands(Some("::1")), ["nft list chain ip sw_host p_tcp_80_7f060001"]);
