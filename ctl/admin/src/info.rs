@@ -224,7 +224,7 @@ mod tests {
              Data Path Port: 4789
              User Namespaces: off
              Volume Pool: off
-             Published Ports: firewall
+             Published Ports: strict
              Task History Retention Limit: 5
              Snapshot Interval: 10000
              Old Snapshots Kept: 0

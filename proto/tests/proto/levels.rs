@@ -106,6 +106,9 @@ fn example(all: &[Field], field: &Field, row: &Row) -> Vec<u8> {
             encode(2, &v1::AdminCertificate { rights: "viewer".into(), ..Default::default() }.encode_to_vec())
         }
         "VolumeBackupPolicy.schedule" => b"CRON_TZ=Europe/Berlin 0 4 * * *".to_vec(),
+        "Port.host_ip" if row.level == 8 => b"0.0.0.0".to_vec(),
+        "AdminCertificate.rights" | "BrowserLogin.rights" if row.level == 8 => b"operator,no-host".to_vec(),
+        "SsoProvider.rules" if row.level == 8 => b"group=ops,role=operator,no-host".to_vec(),
         "AlertReceiver.format" => b"heartbeat".to_vec(),
         _ if field.of_type == "number" || is_enum => return encode_number(field.number, 1),
         _ if field.of_type == "bytes" => b"x".to_vec(),

@@ -335,7 +335,7 @@ fn with_credentials(image: &str) -> v1::ServiceSpec {
     let labels = labels.map(|(key, value)| (format!("traefik.http.{key}"), value));
     spec.annotations.as_mut().unwrap().labels.extend(labels.clone());
     let container = spec.task.as_mut().unwrap().container.as_mut().unwrap();
-    (container.image, container.env) = (image.into(), vec!["GREETING=hello".into()]);
+    (container.image, container.env) = (image.into(), vec![format!("PASSWORD={MARKER}")]);
     container.labels.extend(labels);
     let options =
         [("type", "cifs".into()), ("device", "//192.0.2.1/a".into()), ("o", format!("password={MARKER}"))];
@@ -415,7 +415,7 @@ async fn a_viewer_reads_no_credential() {
                 .map(|(path, _)| path.as_str())
                 .collect()
         };
-        assert!(with("GREETING=hello").len() >= 6, "variables stay for {rights}: {:?}", with("GREETING"));
+        assert!(with("PASSWORD=").len() >= 6, "names of variables stay for {rights}: {:?}", with("PASSWORD"));
         match rights {
             "operator" => {
                 assert!(with(MARKER).len() >= 10, "the search finds too little: {:?}", with(MARKER))
@@ -429,6 +429,7 @@ async fn a_viewer_reads_no_credential() {
         listed.contains(&format!("basicauth.users\":\"ann:$apr1${MARKER}")),
         "Traefik needs it: {listed}"
     );
+    assert!(listed.contains(&format!("PASSWORD={MARKER}")), "proxies read variables too: {listed}");
     assert!(!listed.contains(&format!("authorization: {MARKER}")), "{listed}");
 }
 

@@ -474,11 +474,14 @@ fn a_node_that_leaves_keeps_nothing(h: &Hosts) {
     h.until_running("m1", "c", 3);
     until("w1 leads to a task", || answers(h, "client", "w1", 8080));
     h.ok("w1", "leave");
-    let left = "ip -o link | grep -o 'sw-[^:@]*'; nft list tables; ip rule | grep -v 'lookup \\(local\\|main\\|default\\)'; \
+    // Forwarding stays on until the next boot, and so do its guard and the record of that.
+    let left = "ip -o link | grep -o 'sw-[^:@]*'; nft list tables | grep -v sw_forward; ip rule | grep -v 'lookup \\(local\\|main\\|default\\)'; \
                 ip route show table all | grep 'proto 83\\|240.83'";
     until("nothing of ours is left on w1", || h.sh("w1", left).out.trim().is_empty());
     let run = h.cluster.state_dir("w1").parent().unwrap().join("run/netns");
-    assert_eq!(std::fs::read_dir(run).unwrap().count(), 0);
+    let files =
+        std::fs::read_dir(run).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    assert_eq!(Vec::from_iter(files.filter(|name| !name.starts_with("forwarding."))), [""; 0]);
     assert_eq!(tunnel_of(h, "w1"), Vec::<i32>::new());
     assert_eq!(tunnel_of(h, "w2").len(), 1);
     h.ok("m1", "service rm c");

@@ -196,14 +196,14 @@ impl Host<'_> {
     /// here becomes several datagrams.
     fn output(&self) -> Vec<Rule> {
         let ours = Statement::InSet(vec![Field::Vni], Compare::Is, "overlays".into());
-        let ways = [Statement::is(Field::Oifname, TUNNEL), Statement::is(Field::Oifname, "lo"), ours];
-        let rule = |way| {
+        let conditions = [Statement::is(Field::Oifname, TUNNEL), Statement::is(Field::Oifname, "lo"), ours];
+        let rule = |condition| {
             // No user has this number.
             let of_socket = Statement::not(Field::SocketUser, u32::MAX);
-            Rule::new([self.vxlan(), vec![of_socket, way, Statement::Verdict(Verdict::Drop)]].concat())
+            Rule::new([self.vxlan(), vec![of_socket, condition, Statement::Verdict(Verdict::Drop)]].concat())
                 .comment("forged: from a program of this host")
         };
-        ways.map(rule).into_iter().chain([self.untracked()]).collect()
+        conditions.map(rule).into_iter().chain([self.untracked()]).collect()
     }
 
     /// Excludes the networks' VXLAN packets from connection tracking. Their source port is a hash of the inner

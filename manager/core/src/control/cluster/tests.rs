@@ -72,10 +72,24 @@ fn ports_are_closed_only_when_all_nodes_can_do_it() {
         let cluster = draft.cluster().unwrap().clone();
         update(&mut draft, cluster.meta.version, ClusterSpec { published_ports, ..cluster.spec.clone() })
     };
-    assert_eq!(set(PublishedPorts::Firewall), Ok(()), "it is so already");
-    assert!(set(PublishedPorts::Strict).unwrap_err().to_string().starts_with("node w1 runs swarmd 0.1.0"));
+    assert_eq!(set(PublishedPorts::Strict), Ok(()), "it is so already");
+    assert!(set(PublishedPorts::Firewall).unwrap_err().to_string().starts_with("node w1 runs swarmd 0.1.0"));
     assert_eq!(set(PublishedPorts::Open), Ok(()));
-    assert!(set(PublishedPorts::Firewall).is_err());
+    assert!(set(PublishedPorts::Strict).is_err());
+}
+
+#[test]
+fn the_mode_of_ports_is_a_default_until_a_user_sets_one() {
+    let mut draft = founded();
+    let mut set = |published_ports, published_ports_origin| {
+        let cluster = draft.cluster().unwrap().clone();
+        let spec = ClusterSpec { published_ports, published_ports_origin, ..cluster.spec.clone() };
+        update(&mut draft, cluster.meta.version, spec).unwrap();
+        draft.cluster().unwrap().spec.published_ports_origin
+    };
+    assert_eq!(set(PublishedPorts::Strict, None), Some(ModeOrigin::Default));
+    assert_eq!(set(PublishedPorts::Open, Some(ModeOrigin::Default)), Some(ModeOrigin::User));
+    assert_eq!(set(PublishedPorts::Open, None), Some(ModeOrigin::User));
 }
 
 #[test]

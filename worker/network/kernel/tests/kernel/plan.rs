@@ -288,7 +288,8 @@ fn forged_and_spoofed_packets_are_dropped() {
     let forged = |data: &[u8]| vxlan(4097, mac, [10, 0, 1, 13], [10, 0, 1, 11], 7, data);
     lab.send("c", CLIENT[0], "10.200.0.1", 4789, forged(b"from outside"));
     lab.send("c", CLIENT[1], "fd53:200::1", 4789, forged(b"from outside"));
-    lab.send("h2", "10.200.0.2", "10.200.0.1", 4789, forged(b"from a program"));
+    let sent = lab.try_send("h2", "10.200.0.2", "10.200.0.1", 4789, forged(b"from a program"));
+    assert_eq!(sent.unwrap_err().kind(), std::io::ErrorKind::PermissionDenied);
     // The same bytes do arrive from a node's address: only the address was wrong.
     let_programs_forge(&lab, "h2");
     lab.send("h2", "10.200.0.2", "10.200.0.1", 4789, forged(b"from a node"));
@@ -373,7 +374,8 @@ fn an_encrypted_network_uses_the_tunnel_or_nothing() {
     let forged = |data: &[u8]| vxlan(4100, mac, [10, 0, 4, 13], [10, 0, 4, 11], 7, data);
     let received = lab.capture("x1", "10.0.4.11", 7, "through");
     lab.send("c", CLIENT[0], "10.200.0.1", 4789, forged(b"around"));
-    lab.send("h2", "240.83.0.2", "240.83.0.1", 4789, forged(b"from a program"));
+    let sent = lab.try_send("h2", "240.83.0.2", "240.83.0.1", 4789, forged(b"from a program"));
+    assert_eq!(sent.unwrap_err().kind(), std::io::ErrorKind::PermissionDenied);
     let_programs_forge(&lab, "h2");
     lab.send("h2", "240.83.0.2", "240.83.0.1", 4789, forged(b"through"));
     assert_eq!(received.all(), ["through"]);

@@ -57,7 +57,8 @@ impl Place {
     /// The files of namespaces.
     fn namespaces(&self) -> BTreeSet<String> {
         let entries = std::fs::read_dir(self.dir.path().join("run/netns")).unwrap();
-        entries.map(|e| e.unwrap().file_name().into_string().unwrap()).collect()
+        let names = entries.map(|e| e.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| !name.starts_with("forwarding.")).collect()
     }
 
     fn records(&self) -> usize {
@@ -260,7 +261,7 @@ fn tasks_are_attached_reach_each_other_know_names_and_leave_nothing() {
         plane.detach("t2".into()).await.unwrap();
         plane.apply(Arc::new(NetworkSet::default())).await;
         assert_eq!((place.namespaces(), place.records()), (BTreeSet::new(), 0));
-        assert_eq!(here("nft list tables"), "");
+        assert_eq!(here("nft list tables").trim(), "table ip sw_forward", "forwarding stays on");
         let links = here(
             "ip -o link; ip route show proto 83; ip rule | grep -v 'lookup \\(local\\|main\\|default\\)'",
         );

@@ -118,7 +118,7 @@ fn containers_find_each_other_on_their_networks_only() {
         plane.remove(back).await.unwrap();
         assert_eq!(plane.of_node().len(), 2, "front and the default bridge");
         assert_eq!((place.namespaces(), place.records()), (BTreeSet::new(), 0));
-        assert_eq!(here("nft list tables"), "");
+        assert_eq!(here("nft list tables").trim(), "table ip sw_forward", "forwarding stays on");
         assert_eq!(here("ip -o link | wc -l").trim(), "3", "lo and the underlay");
     });
 }

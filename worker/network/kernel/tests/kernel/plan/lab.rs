@@ -263,10 +263,21 @@ impl Lab {
 
     /// Sends one UDP packet from an address.
     pub(crate) fn send(&self, ns: &str, from: &str, to: &str, port: u16, data: Vec<u8>) {
+        self.try_send(ns, from, to, port, data).unwrap();
+    }
+
+    /// Does the same, and returns the error with which a rule of the sender's own namespace drops it.
+    pub(crate) fn try_send(
+        &self,
+        ns: &str,
+        from: &str,
+        to: &str,
+        port: u16,
+        data: Vec<u8>,
+    ) -> std::io::Result<usize> {
         let (from, to) =
             (SocketAddr::new(from.parse().unwrap(), 0), SocketAddr::new(to.parse().unwrap(), port));
-        let sent = self.within(ns, move || UdpSocket::bind(from)?.send_to(&data, to));
-        sent.join().unwrap().unwrap();
+        self.within(ns, move || UdpSocket::bind(from)?.send_to(&data, to)).join().unwrap()
     }
 
     /// Receives packets on a UDP port, until `last` arrives.
