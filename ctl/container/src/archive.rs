@@ -67,13 +67,15 @@ async fn stat_in_container(
     follow: bool,
 ) -> Outcome<Option<Stat>> {
     let route = route(container, path).when("follow", follow);
-    let answer = match api.send(request(Method::HEAD, route, empty())).await {
+    let answer = match api.send(request(Method::HEAD, route.clone(), empty())).await {
         Ok(answer) => answer,
         Err(failure) if failure.is_missing() => {
             // The container itself may be missing: the answer to HEAD has no message.
             api.get_raw(Route::new(&["containers", container, "json"])).await?;
             return Ok(None);
         }
+        // Only the answer to GET has the reason.
+        Err(Failure::Daemon { status: 403, .. }) => api.send(request(Method::GET, route, empty())).await?,
         Err(failure) => return Err(failure),
     };
     let about = answer.headers().get("x-docker-container-path-stat").map(|about| about.as_bytes());
