@@ -32,7 +32,7 @@ fn an_operator_cannot_become_an_admin() {
 
     let allowed = [
         format!("service create -q --name web --mount source=data,target=/data {IDLE}"),
-        "service exec web true".to_owned(),
+        "exec web true".to_owned(),
         format!("run -d --name own -v cache:/cache {IDLE}"),
         "exec own true".to_owned(),
         "build -q -t app:1 app".to_owned(),
@@ -55,13 +55,13 @@ fn an_operator_cannot_become_an_admin() {
         (format!("service create -d --name x --network agents {IDLE}"), of_agent),
         (format!("service create -d --name x --mount source=state,target=/s {IDLE}"), of_agent),
         ("service update -d --args id agent".to_owned(), "service agent, which has host access"),
-        ("service exec agent true".to_owned(), "service agent, which has host access"),
+        ("exec agent true".to_owned(), "service agent, which has host access"),
         (format!("run -d -v /:/h {IDLE}"), "the host path /"),
         (format!("run -d --pid container:root {IDLE}"), "root"),
         (format!("run -d --volumes-from root {IDLE}"), "container root with host access"),
         ("exec root true".to_owned(), "all privileges"),
         ("cp app/Dockerfile root:/".to_owned(), "all privileges"),
-        ("volume create -o type=none -o o=bind -o device=/ x".to_owned(), "may not have options"),
+        ("volume create -o type=none -o o=bind -o device=/ disk".to_owned(), "may not have options"),
         ("tag app:1 agent:1".to_owned(), "image agent:1"),
         ("build -q -t agent:1 app".to_owned(), "image agent:1"),
         ("build -q --network host app".to_owned(), "a host namespace"),
@@ -71,7 +71,7 @@ fn an_operator_cannot_become_an_admin() {
     let wrong: Vec<_> =
         results.filter(|(_, why, result)| result.code == 0 || !result.err.contains(**why)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
-    for line in ["service exec agent true", "rm -f root", "service rm agent"] {
+    for line in ["exec agent true", "rm -f root", "service rm agent"] {
         let result = run("bob", line);
         assert_eq!(result.code, 0, "{line}: {result}");
     }

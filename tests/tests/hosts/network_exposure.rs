@@ -95,7 +95,7 @@ fn a_wildcard_is_of_one_ip_version_and_a_relayed_client_is_not_private() {
     for first in [8080, 9090] {
         until("the node itself to be admitted over IPv6", || status("m1", "[::1]", first) == "200");
         let of_client = |to: &str| [first, first + 1, first + 2].map(|port| status("client", to, port));
-        assert_eq!(of_client(&v4), ["403", "403", "000"], "{first}");
+        assert_eq!(of_client(&v4), ["200", "200", "000"], "{first}: its IPv4 address is private");
         assert_eq!(of_client(&v6), ["403", "000", "403"], "{first}");
     }
     h.ok("m1", "rm -f alone");

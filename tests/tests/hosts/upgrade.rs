@@ -177,6 +177,11 @@ impl Programs {
         !self.is_0_1() && self.version() != "0.2.0"
     }
 
+    /// True for 0.6.0 and later releases, whose managers store deploys and whose nodes confirm health checks.
+    fn stores_deploys(&self) -> bool {
+        self.reports_level() && !["0.3.0", "0.4.0", "0.5.0"].contains(&self.version().as_str())
+    }
+
     /// True for ff0f340 and later releases.
     fn has_domains(&self) -> bool {
         Command::new(self.old().join("swarmctl"))

@@ -30,6 +30,13 @@ fn the_browser_tests_of_a_team_pass() {
     run_in_browser(hosts, "team.spec");
 }
 
+/// True if the output of `curl`, a body and a status, is the mask of a new login.
+fn is_accepted(output: &str) -> bool {
+    output
+        .strip_suffix("200")
+        .is_some_and(|mask| !mask.is_empty() && mask.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 #[test]
 fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
     let folder = tempfile::tempdir().unwrap();
@@ -80,7 +87,7 @@ fn the_interface_at_a_domain_follows_an_upgrade_and_its_sources() {
     let file = |path: &Path| fs::metadata(path).unwrap().ino();
     assert_eq!(file(format!("/proc/{pid}/exe").as_ref()), file(&folder.path().join("swarmctl")));
     until("the new task serves", answers);
-    assert_eq!(post(token), "204");
+    assert!(is_accepted(&post(token)));
     h.end();
 }
 
@@ -104,7 +111,7 @@ fn the_interface_has_a_port_of_its_own_beside_a_proxy() {
     };
     let link = invite("alice");
     assert!(link.starts_with(&format!("https://{host}/#")), "{link}");
-    until("the port answers", || accept(&link) == "204");
+    until("the port answers", || is_accepted(&accept(&link)));
     let address = h.ok("m1", "ui logins --format {{.Address}}");
     assert!(h.sh("client", "ip -o addr").out.contains(&format!(" {}/", address.trim())), "{address}");
     assert!(h.sh("client", &format!("curl -s -m 9 http://{host}")).out.contains("with https://"));
@@ -117,14 +124,14 @@ fn the_interface_has_a_port_of_its_own_beside_a_proxy() {
     assert!(broken.code == 0 && broken.err.contains("swarmctl service rollback swarmd-ui"), "{broken}");
     // A task that is stopping could use up the invitation without an answer.
     h.ok("m1", "service rollback -q swarmd-ui");
-    until("the invitation still works", || accept(&link) == "204");
+    until("the invitation still works", || is_accepted(&accept(&link)));
 
     // The team's proxy connects to a node, and may not pass on the host.
     let renamed = h.ctl("m1", "ui enable -d --port 9443 --url https://ops.example.com");
     assert!(renamed.code == 0 && renamed.err.contains("all logins and invitations"), "{renamed}");
     let link = invite("carol");
     assert!(link.starts_with("https://ops.example.com/#"), "{link}");
-    until("the new origin is accepted", || accept(&link) == "204");
+    until("the new origin is accepted", || is_accepted(&accept(&link)));
     assert_eq!(h.ok("m1", "ui logins --format {{.User}}"), "carol\n");
 
     h.ok("m1", "service rm proxy");

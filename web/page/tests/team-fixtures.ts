@@ -59,7 +59,7 @@ export function send(page: Page, line: string): Promise<string> {
       const socket = new WebSocket(`${site.replace("https", "wss")}/socket`);
       socket.binaryType = "arraybuffer";
       socket.onopen = () => {
-        socket.send("{}");
+        socket.send(JSON.stringify({ mask: localStorage.getItem("swarmd-mask") }));
         const request = `\0\0\0\0\x01{"method":"swarmctl/Run"}\n${JSON.stringify({ words })}`;
         socket.send(new TextEncoder().encode(request));
       };

@@ -63,7 +63,10 @@ fn rules_for_docker_apply_to_adopted_ports() {
     until("the default closes IPv6 in host mode, as for Docker's socket", || {
         is_dropped(&h, &format!("[{v6}]:9100"))
     });
+    assert!(is_dropped(&h, &format!("[{v6}]:9101")), "new clusters are strict");
+    h.ok("m1", "update --published-ports=firewall");
     until_open(&h, &format!("[{v6}]:9101"));
+    assert!(is_dropped(&h, &format!("[{v6}]:9100")), "the mode does not open an adopted port");
 
     sh(&h, "iptables -A INPUT -p tcp --dport 8443 -j DROP");
     let expected = [

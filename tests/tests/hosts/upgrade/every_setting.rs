@@ -187,6 +187,13 @@ fn update_and_scale(h: &Hosts, state: &State, level: u32) {
             } else if level > 0 && spec.task.container.log.needs_level() {
                 // These clients check the driver's name before they send the spec.
                 "invalid log-driver"
+            } else if spec
+                .endpoint
+                .ports
+                .iter()
+                .any(|port| port.host_ip.is_some_and(|ip| ip.is_unspecified()))
+            {
+                "is a wildcard address"
             } else {
                 "upgrade swarmctl"
             };

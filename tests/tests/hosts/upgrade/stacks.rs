@@ -94,7 +94,9 @@ fn clients_of_both_releases_undo_each_others_deploys() {
         team.deploy(Old, "v1", "a");
         team.upgrade(&programs, "m1");
         team.deploy(New, "v2", "b");
-        team.hosts.refused("m1", "stack history shop", "upgrade all managers");
+        if !programs.stores_deploys() {
+            team.hosts.refused("m1", "stack history shop", "upgrade all managers");
+        }
         team.roll_back(Old, "v1", "a");
 
         team.upgrade(&programs, "w1");
@@ -102,7 +104,12 @@ fn clients_of_both_releases_undo_each_others_deploys() {
         team.deploy(Old, "v3", "c");
         team.roll_back(New, "v1", "a");
         team.deploy(Old, "bad", "d");
-        assert!(!team.new_client("info").contains("Feature Level: 7"), "only a new client raises the level");
+        let has_level = team.new_client("info").contains("Feature Level: 7");
+        assert_eq!(
+            has_level,
+            programs.stores_deploys(),
+            "only a client that stores deploys raises the level"
+        );
         team.deploy(New, "v5", "e");
         assert_eq!(team.new_client("config ls -q"), "");
         team.roll_back(New, "v1", "a");
@@ -113,10 +120,9 @@ fn clients_of_both_releases_undo_each_others_deploys() {
         team.deploy(Old, "v8", "h");
         team.roll_back(New, "v7", "g");
         let history = team.new_client("stack history --format {{.Deploy}}{{.State}}{{.Changes}} shop");
-        assert_eq!(
-            history,
-            "5undone~e ~web -d\n6undone~f ~web -a\n7succeeded~g ~web -a\n8undone~h ~web -g\n"
-        );
+        let first = "1succeeded~a ~web\n2undone~b ~web -a\n3undone~c ~web -a\n4undone~d ~web -a\n";
+        let last = "5undone~e ~web -d\n6undone~f ~web -a\n7succeeded~g ~web -a\n8undone~h ~web -g\n";
+        assert_eq!(history, if programs.stores_deploys() { [first, last].concat() } else { last.to_owned() });
         team.choose(Old);
         team.hosts.ok("m1", "stack rm shop");
         team.choose(New);

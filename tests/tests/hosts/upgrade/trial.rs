@@ -17,12 +17,14 @@ fn updates_in_progress_succeed_and_fail_after_the_upgrade() {
         |programs| {
             ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
             let mut h = programs.hosts(1, programs.old().join("swarmctl"));
+            // A node that confirms a check would wait long for the second one.
+            let interval = if programs.stores_deploys() { "200ms" } else { "1h" };
             for (name, monitor) in [("good", "200ms"), ("bad", "1h")] {
                 h.ok(
                     "m1",
                     &format!(
                         "service create -d --name {name} --replicas 3 --network none --constraint node.hostname==w1 -e V=a \
-                         --health-cmd true --health-interval 1h --update-delay 1h --update-monitor {monitor} \
+                         --health-cmd true --health-interval {interval} --update-delay 1h --update-monitor {monitor} \
                          --stop-signal SIGKILL demo:1 sh -c 'until test -e /tmp/crash; do sleep .1; done; exit 1'"
                     ),
                 );

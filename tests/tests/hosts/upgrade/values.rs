@@ -38,16 +38,22 @@ fn a_corrected_value_waits_until_its_line_changes() {
                 format!("{} {}", deployed.err.matches("keeps the value").count(), h.ok("m1", &read).trim())
             })
         };
+        // Releases before 0.6.0 dropped the backslashes.
+        let (kept, password, key) =
+            if programs.stores_deploys() { (0, r"SITE\shop", r"k\ey") } else { (1, "SITEshop", "key") };
+        let both = |warnings: u32, release: u32, password: &str| {
+            [(); 2].map(|()| format!("{warnings} {release} {password} {key}"))
+        };
         write(1, r#""SITE\shop""#);
-        assert_eq!(deploy(&h), ["0 1 SITEshop key"; 2]);
+        assert_eq!(deploy(&h), both(0, 1, password));
 
         h.use_swarmctl(programs.new.join("swarmctl"));
-        assert_eq!(deploy(&h), ["2 1 SITEshop key"; 2]);
+        assert_eq!(deploy(&h), both(2 * kept, 1, password));
         h.ok("m1", &format!("stack diff --exit-code --resolve-image never {stack}"));
         write(2, r#""SITE\shop""#);
-        assert_eq!(deploy(&h), ["2 2 SITEshop key"; 2]);
+        assert_eq!(deploy(&h), both(2 * kept, 2, password));
         write(2, r#""SITE\other""#);
-        assert_eq!(deploy(&h), [r"1 2 SITE\other key"; 2]);
+        assert_eq!(deploy(&h), both(kept, 2, r"SITE\other"));
         h.ok("m1", &format!("{compose} down"));
         h.end();
     });
