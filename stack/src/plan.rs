@@ -160,11 +160,13 @@ pub fn is_of(labels: &Labels, stack: &str) -> bool {
 /// the files.
 ///
 /// # Errors
-/// External objects of the stack do not exist, or an existing network lacks a protection. All of them are listed.
+/// External objects of the stack do not exist, an existing network lacks a protection, or another stack has taken the name of
+/// a volume. All of them are listed.
 pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, Vec<String>> {
     let missing = stack.external.iter().filter_map(|one| external::missing(one, &stack.name, cluster));
     let unprotected = stack.networks.iter().filter_map(|spec| unprotected_network(spec, cluster));
-    let refusals: Vec<String> = missing.chain(unprotected).collect();
+    let taken = stack.volumes.iter().filter_map(|spec| volume::of_shorter_stack(spec, &stack.name, cluster));
+    let refusals: Vec<String> = missing.chain(unprotected).chain(taken).collect();
     if !refusals.is_empty() {
         return Err(refusals);
     }

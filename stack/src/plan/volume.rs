@@ -1,6 +1,7 @@
 //! Changes of the settings of volumes. A deploy turns snapshots and standby copies on, never off.
 
 use swarm_types::container::{Follow, MountKind};
+use swarm_types::service::Service;
 use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 use swarm_types::volume::standby::{FAILOVER_AFTER, FAILOVER_LABEL, lease_for};
 use swarm_types::volume::{Volume, VolumeSpec};
@@ -8,7 +9,7 @@ use swarm_types::volume::{Volume, VolumeSpec};
 use super::fields::{self, Difference};
 use super::{Cluster, Step};
 use crate::extension::Extension;
-use crate::specs::StackSpec;
+use crate::specs::{NAMESPACE_LABEL, StackSpec};
 
 /// Returns the step that gives an existing volume the settings of the files. Those that the files lack stay.
 pub(super) fn update(old: &VolumeSpec, new: &VolumeSpec) -> Option<Step> {
@@ -96,4 +97,19 @@ pub fn standby_note(volume: &str) -> String {
          more than {}s; the label {FAILOVER_LABEL} of their service changes that time",
         lease_for(FAILOVER_AFTER).as_secs()
     )
+}
+
+/// Returns the refusal of a volume such as `shop_eu_data` that the stack `shop` has created before `shop_eu` first uses it.
+pub(super) fn of_shorter_stack(new: &VolumeSpec, stack: &str, cluster: &Cluster) -> Option<String> {
+    let name = &new.annotations.name;
+    let other = cluster.volume_named(name)?.spec.annotations.labels.get(NAMESPACE_LABEL)?;
+    let is_own = |service: &&Service| {
+        service.spec.annotations.labels.get(NAMESPACE_LABEL).is_some_and(|of| of == stack)
+    };
+    let is_used =
+        cluster.services.iter().filter(is_own).any(|service| service.spec.uses_volume(&service.id, name));
+    let is_taken = stack.starts_with(&format!("{other}_")) && name.starts_with(&format!("{stack}_"));
+    (is_taken && !is_used).then(|| {
+        format!("volume {name} already belongs to stack {other}: give it another `name`, or declare it `external` to share it")
+    })
 }

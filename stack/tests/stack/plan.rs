@@ -382,6 +382,19 @@ fn networks_that_are_there_stay_as_they_are_and_this_is_said() {
 }
 
 #[test]
+fn a_volume_that_a_shorter_stack_has_created_is_refused_at_its_first_use() {
+    let mut eu =
+        shop("services: {db: {image: db, volumes: ['data:/d']}}\nvolumes: {data: {name: shop_eu_data}}");
+    let mut cluster = Cluster::default();
+    deploy(&mut cluster, &eu);
+    eu.name = "shop_eu".into();
+    let refusals = plan(&eu, &cluster, false).unwrap_err();
+    assert!(refusals[0].starts_with("volume shop_eu_data already belongs to stack shop:"), "{refusals:?}");
+    cluster.services[0].spec.annotations.labels.insert("com.docker.stack.namespace".into(), eu.name.clone());
+    assert!(plan(&eu, &cluster, false).is_ok(), "a stack keeps what it uses");
+}
+
+#[test]
 fn a_protection_that_an_existing_network_lacks_is_refused() {
     let with = |settings: &str| {
         shop(&SHOP.replace("networks: {front: }", &format!("networks: {{front: {{{settings}}}}}")))

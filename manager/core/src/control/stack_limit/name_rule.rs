@@ -63,7 +63,8 @@ pub fn label_volumes(draft: &mut Draft, rights: &Rights) {
     }
 }
 
-/// Checks the volumes that a stack file newly declares for a service. One that is `external` has no label in its mount.
+/// Checks the volumes that new mounts would create with a stack's label, as those of templates and of Docker's client do. The planner
+/// of `stack deploy` checks the volumes that it creates itself.
 ///
 /// # Errors
 /// Fails if a stack with a shorter name has made one of them first.
