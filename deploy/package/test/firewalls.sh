@@ -59,6 +59,9 @@ quiet swarmctl init --advertise-addr 10.0.0.1
 quiet swarmctl image load -i image.tar
 quiet swarmctl service create --name web --publish 8080:80 web /busybox httpd -f -p 80 -h /
 after "" "swarmctl run -d -p 8081:80 web /busybox httpd -f -p 80 -h /"
+after "2:8080 2:8081 3:8080 3:8081" "iptables -A INPUT -i lo -j ACCEPT && iptables -P INPUT DROP"
+after "" "swarmctl update --published-ports=firewall"
+after "" "iptables -P INPUT ACCEPT && iptables -F INPUT"
 
 for program in iptables-nft iptables-legacy; do
     firewall "$program -A INPUT -i lo -j ACCEPT && $program -P INPUT DROP" "$program -A INPUT -p tcp --dport 8081 -j ACCEPT" \
