@@ -9,6 +9,7 @@ mod event;
 mod files;
 mod limits;
 mod link;
+mod migration;
 mod network;
 mod node_network;
 mod record;

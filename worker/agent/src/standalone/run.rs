@@ -1,6 +1,6 @@
 //! Starts a container, waits for its end, and then restarts or removes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use swarm_types::time::Timestamp;
 use swarm_worker_core::standalone::Next;
 use swarm_worker_executor::{ExecError, Exit, Found, FoundState, Missing};
 
+use super::record::Loaded;
 use super::{All, Container, Entry, REMEMBERED, Refusal, SETTLES, Shared, State, lock};
 
 /// Delay before another attempt after a temporary failure.
@@ -244,9 +245,8 @@ impl Shared {
 
     /// Loads the containers of an earlier daemon, and removes those without a record.
     pub(super) async fn restore(self: &Arc<Self>) {
-        let containers = self.records.load().unwrap_or_else(|e| {
-            tracing::error!(error = %e, "cannot read the records of standalone containers");
-            Vec::new()
+        let loaded = self.records.load().inspect_err(|e| {
+            tracing::error!(error = %e, "cannot read the records of standalone containers: all are kept, but none is listed");
         });
         let mut found: BTreeMap<TaskId, Found> = loop {
             match self.executor.recover_standalone().await {
@@ -257,8 +257,8 @@ impl Shared {
             }
             tokio::time::sleep(RETRY).await;
         };
-        let known: BTreeSet<TaskId> = containers.iter().map(|container| container.task.id).collect();
-        for id in found.keys().filter(|id| !known.contains(id)) {
+        let Ok(Loaded { containers, recorded }) = loaded else { return };
+        for id in found.keys().filter(|id| !recorded.contains(id)) {
             if let Err(e) = self.executor.remove(*id).await {
                 tracing::warn!(container.id = %id, error = %e, "cannot remove a container without a record");
             }

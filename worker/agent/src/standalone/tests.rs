@@ -233,3 +233,26 @@ async fn the_next_daemon_keeps_a_pause_and_ends_the_freeze_of_a_commit() {
     let daemon = world.daemon().await;
     assert_eq!((state(&daemon, &id).await, is_frozen()), (Some(State::Running), false));
 }
+
+#[tokio::test]
+async fn a_container_whose_record_cannot_be_read_is_kept_with_it() {
+    let world = World::new();
+    let daemon = world.daemon().await;
+    let id = daemon.create(container("box", "app", Restart::No, false)).await.unwrap();
+    daemon.start(&id).await.unwrap();
+    let path = world.dir.path().join("records").join(daemon.list().await[0].task.id.as_str());
+    drop(daemon);
+    let record = std::fs::read(&path).unwrap();
+    // Not a message at all, and a message without its task.
+    for damaged in [&b"\xff\xff"[..], b""] {
+        std::fs::write(&path, damaged).unwrap();
+        assert!(world.daemon().await.list().await.is_empty());
+        assert_eq!(std::fs::read(&path).unwrap(), damaged);
+        assert_eq!(world.executor.containers().len(), 1);
+    }
+    std::fs::write(&path, record).unwrap();
+    assert_eq!(state(&world.daemon().await, &id).await, Some(State::Running));
+    std::fs::remove_file(path).unwrap();
+    world.daemon().await;
+    assert!(world.executor.containers().is_empty(), "a container without a record is removed");
+}
