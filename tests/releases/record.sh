@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records what the programs of a release store, answer, print and take: `record.sh PROGRAMS FOLDER`, as root, on x86-64.
+# Records what the programs of a release store, answer, print and take: `record.sh PROGRAMS FOLDER [deploys]`, as root, on x86-64.
 # PROGRAMS holds its swarmctl, swarmd and swarmd-shim; FOLDER is made, and committed. Needs curl and gcc.
 #
 #   recorded.tar.gz  m1/, w1/   the state folders of a manager and a worker after a power loss, without containers
@@ -8,11 +8,12 @@
 #   printed.txt      what swarmctl printed of these answers
 #   commands.txt     every command of both programs with its arguments and flags
 #
-# Beside them, proto/ is a copy of the release's proto/proto.
+# Beside them, proto/ is a copy of the release's proto/proto. With `deploys`, it only writes deploys.tar.gz: a second
+# recording, which also has unfinished and undone deploys, and settings whose loss would open something.
 #
 # The cluster is gone, and so is all that its keys opened. Its nodes have loopback addresses: a test can be them anywhere.
 set -euo pipefail
-programs=$(realpath "$1") out=$(realpath -m "$2")
+programs=$(realpath "$1") out=$(realpath -m "$2") kind=${3-recorded}
 cluster=rec$((RANDOM % 10000)) scratch=$(mktemp -d)
 record=$scratch/record
 export PATH=$programs:$PATH SWARM_BIN_DIR=$programs SWARM_DEV_ROOT=$scratch SWARM_CONFIG_DIR=$scratch/config
@@ -86,7 +87,7 @@ fill() {
     at m1 join-token -q --rotate worker
 }
 
-# Secrets, configs, volumes and stacks, of releases that know them. The content of a secret is in no answer.
+# Secrets, configs, volumes and stacks. The content of a secret is in no answer.
 fill_data() {
     printf geheim | at m1 secret create --label use=test pw -
     printf 'colour = red\n' | at m1 config create settings -
@@ -112,7 +113,7 @@ END
     for service in db=1/1 shop_front=2/2; do await running $service; done
 }
 
-# Domains, backups and receivers of alerts, of releases that know them.
+# Domains, backups and receivers of alerts.
 fill_domains() {
     at m1 service create -d --name site --domain app.example.test --domain example.test/api:9000 --network front \
         --stop-grace-period 100ms demo:1 sleep 1 2
@@ -122,6 +123,46 @@ fill_domains() {
     await running site=1/1
     # The answers and the output are recorded one after the other, so nothing may change in between.
     await settled site
+}
+
+# deploy STACK [FLAG...]: deploys the services in the input, which may use `*server`.
+deploy() {
+    local stack=$1; shift
+    {
+        echo 'x-server: &server {image: "demo:1", command: sleep 1 2, stop_grace_period: 100ms,'
+        echo '  deploy: {restart_policy: {delay: 1h}, update_config: {monitor: 1s}}}'
+        cat
+    } >"$scratch/$stack.yaml"
+    at m1 stack deploy --resolve-image never -c "$scratch/$stack.yaml" "$@" "$stack"
+}
+
+fails() { ! "$@"; }
+
+fill_deploys() {
+    at m1 update --user-namespaces=off
+    at m1 service create --name restricted -p published=8443,target=80,from=192.0.2.0/24 --stop-grace-period 100ms \
+        demo:1 sleep 1 2
+    printf geheim >"$scratch/token"
+    deploy pruned <<'END'
+services:
+  web: {<<: *server, environment: {V: a}}
+  cron: {<<: *server, networks: [jobs], secrets: [token]}
+networks: {jobs: {}}
+secrets: {token: {file: ./token}}
+END
+    deploy pruned --prune <<<'services: {web: {<<: *server, environment: {V: b}}}'
+    deploy undone <<<'services: {web: {<<: *server}}'
+    deploy undone <<<'services: {web: {<<: *server}, added: {<<: *server}}'
+    at m1 stack rollback undone
+    deploy step <<<'services: {web: {<<: *server, environment: {V: a}}}'
+    fails deploy step <<<'services: {web: {<<: *server, environment: {V: b}, x-pre_deploy: {command: false now}}}'
+    deploy held <<<'services: {db: {<<: *server}, api: {<<: *server, environment: {V: a}, depends_on: [db]}}'
+    fails deploy held <<<'services: {db: {<<: *server, command: false now}, api: {<<: *server, environment: {V: b}, depends_on: [db]}}'
+    at m1 service create --name slow --replicas 3 -e V=a --update-delay 1h --update-monitor 100ms --stop-grace-period 100ms \
+        demo:1 sleep 1 2
+    at m1 service update -d --env-add V=b slow
+    # Nothing shows that the other stacks are at rest.
+    sleep 15
 }
 
 # Prints something when so many tasks of a service run: `running NAME=RUNNING/WANTED`.
@@ -166,7 +207,8 @@ answers_data() {
 
 answers_domains() {
     local method
-    for method in ListDomains ListAlerts GetBackupTarget ListStacks; do ask Control $method; done
+    for method in ListDomains ListAlerts GetBackupTarget; do ask Control $method; done
+    [ "$kind" = deploys ] || ask Control ListStacks
 }
 
 answers() {
@@ -274,8 +316,8 @@ commands() {
     local help sub
     # Docker's `create` and `run` have -h for --hostname.
     help=$("$@" -h 2>/dev/null || "$@" --help)
-    # Since 0.2.0 the first page of swarmctl has the first commands only.
-    [ "$*" != swarmctl ] || help=$(swarmctl help all 2>/dev/null || printf %s "$help")
+    # The first page of swarmctl has the first commands only.
+    [ "$*" != swarmctl ] || help=$(swarmctl help all)
     awk -v command="$*" '
         function flag() {
             if (text == "") return
@@ -318,26 +360,26 @@ commands() {
     done
 }
 
-has_data=$(swarmctl secret --help >/dev/null 2>&1 && echo yes || true)
-has_domains=$(swarmctl domain --help >/dev/null 2>&1 && echo yes || true)
 form
 image
 fill
-[ -z "$has_data" ] || fill_data
-[ -z "$has_domains" ] || fill_domains
+fill_data
+fill_domains
+[ "$kind" != deploys ] || fill_deploys
 at m1 admin-cert alice -o "$scratch/alice.pem"
 export SWARM_CONFIG_DIR=$record/config
 swarmctl context import prod "$scratch/alice.pem"
 swarmctl context use prod
 answers
-printed >"$out/printed.txt"
-[ -z "$has_data" ] || { answers_data; printed_data >>"$out/printed.txt"; }
-[ -z "$has_domains" ] || { answers_domains; printed_domains >>"$out/printed.txt"; }
+answers_data
+answers_domains
+[ "$kind" = deploys ] || { printed; printed_data; printed_domains; } >"$out/printed.txt"
 swarmctl dev kill --name "$cluster" m1 w1
 for host in m1 w1; do
     tar -C "$scratch/$cluster/$host/state" --exclude=./containers --exclude=./files --exclude=lock -c . | tar -C "$record/$host" -x
 done
-tar -C "$record" -czf "$out/recorded.tar.gz" .
+tar -C "$record" -czf "$out/$kind.tar.gz" .
+[ "$kind" != deploys ] || exit 0
 {
     commands swarmctl
     commands swarmctl swarm

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io::Read;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use swarm_identity::credentials::Credentials;
 use swarm_identity::key_store::KeyStore;
-use swarm_manager_raft::{DataKey, Lane, Member, OutgoingSnapshot, RaftNode, Settings, Transport};
-use swarm_manager_server::raft::state::ClusterState;
+use swarm_manager_raft::node::{Response, RestoreError, SnapshotSource};
+use swarm_manager_raft::{
+    DataKey, Lane, Member, OutgoingSnapshot, RaftNode, Settings, StateMachine, Transport,
+};
+use swarm_manager_server::raft::state::{ClusterState, Machine, Rejected, Verdict};
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Host, TestClock, eventually, wire};
 use swarm_types::defaults;
@@ -41,19 +45,28 @@ const LOCK: &str = "127.80.0.1:2377";
 struct Recorded(TempDir);
 
 impl Recorded {
-    /// Returns the records of every release.
-    fn all() -> Vec<Recorded> {
-        let folders = std::fs::read_dir(RELEASES).unwrap().map(|entry| entry.unwrap().path());
-        let all: Vec<_> = folders.filter(|path| path.is_dir()).map(|path| Recorded::open(&path)).collect();
-        assert!(!all.is_empty(), "{RELEASES} holds no release");
-        all
+    /// Returns all recordings of every release.
+    fn all() -> impl Iterator<Item = Recorded> {
+        Recorded::named("recorded.tar.gz", 8).chain(Recorded::with_deploys())
     }
 
-    fn open(release: &Path) -> Recorded {
-        println!("{}", release.display());
+    /// Returns the recordings that also have unfinished deploys, a restricted port, and user namespaces off.
+    fn with_deploys() -> impl Iterator<Item = Recorded> {
+        Recorded::named("deploys.tar.gz", 3)
+    }
+
+    fn named(name: &str, at_least: usize) -> impl Iterator<Item = Recorded> + use<> {
+        let files = std::fs::read_dir(RELEASES).unwrap().map(|entry| entry.unwrap().path().join(name));
+        let files: Vec<_> = files.filter(|path| path.exists()).collect();
+        assert!(files.len() >= at_least, "a recording of stored data is never deleted: {files:?}");
+        files.into_iter().map(|file| Recorded::open(&file))
+    }
+
+    fn open(file: &Path) -> Recorded {
+        println!("{}", file.display());
         let dir = TempDir::with_prefix("swarm-recorded-").unwrap();
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(release.join("recorded.tar.gz")).arg("-C").arg(dir.path());
+        tar.arg("-xzf").arg(file).arg("-C").arg(dir.path());
         assert!(tar.status().unwrap().success());
         Recorded(dir)
     }
@@ -109,18 +122,77 @@ impl Transport for NoPeers {
     fn send_snapshot(&self, _: &Member, _: OutgoingSnapshot) {}
 }
 
+/// A manager's state machine that reports the entries which it skips.
+struct Reporting {
+    machine: Machine,
+    skipped: mpsc::Sender<String>,
+}
+
+impl StateMachine for Reporting {
+    fn apply(&mut self, index: u64, term: u64, data: &[u8]) -> Response {
+        let response = self.machine.apply(index, term, data);
+        if let Err(Rejected::Unreadable(why)) = response.downcast_ref::<Verdict>().unwrap() {
+            self.skipped.send(format!("entry {index}: {why}")).unwrap();
+        }
+        response
+    }
+    fn applied(&mut self, index: u64) {
+        self.machine.applied(index);
+    }
+    fn snapshot(&mut self) -> Box<dyn SnapshotSource> {
+        self.machine.snapshot()
+    }
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), RestoreError> {
+        self.machine.restore(from)
+    }
+}
+
+/// Appends entries to the recorded log. Returns the state after the whole log, and the entries that were skipped.
+async fn replay(recorded: &Recorded, more: &[&[u8]]) -> (Arc<ClusterState>, Vec<String>) {
+    let raft = recorded.path("m1/manager/raft");
+    let keys = KeyStore::open(recorded.path("m1/certs")).unwrap();
+    let key = DataKey::new(keys.load_secret("raft.key").unwrap().unwrap().try_into().unwrap());
+    let id = RaftNode::stored_id(&raft).unwrap().unwrap();
+    let (state, machine) = ClusterState::new();
+    let (skipped, reported) = mpsc::channel();
+    let machine = Box::new(Reporting { machine, skipped });
+    let node = RaftNode::start(Settings::new(id, Seed(1)), &raft, key, machine, Arc::new(NoPeers)).unwrap();
+    node.watch().wait_for(|status| status.is_leader()).await.unwrap();
+    node.read_barrier().await.unwrap();
+    for entry in more {
+        node.propose(entry.to_vec()).await.unwrap();
+    }
+    node.stop().await;
+    (state, reported.try_iter().collect())
+}
+
+#[tokio::test]
+async fn a_skipped_entry_would_be_noticed() {
+    let (_, skipped) = replay(&Recorded::all().next().unwrap(), &[b"\xff\xff"]).await;
+    assert_eq!(skipped.len(), 1);
+}
+
+#[tokio::test]
+async fn ports_stay_restricted_and_user_namespaces_off() {
+    for recorded in Recorded::with_deploys() {
+        let view = replay(&recorded, &[]).await.0.view();
+        assert!(!view.cluster().unwrap().has_user_namespaces());
+        let service = view.service_by_name("restricted").unwrap();
+        assert!(!service.spec.task.container.privileges.userns.is_own());
+        assert!(view.service_by_name("web").unwrap().spec.task.container.privileges.userns.is_own());
+        for ports in [&service.spec.endpoint.ports, &service.endpoint.ports] {
+            let ports =
+                Vec::from_iter(ports.iter().map(|one| (one.published, one.target, one.is_restricted)));
+            assert_eq!(ports, [(8443, 80, true)]);
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_managers_log_and_snapshot_hold_every_object() {
     for recorded in Recorded::all() {
-        let raft = recorded.path("m1/manager/raft");
-        let keys = KeyStore::open(recorded.path("m1/certs")).unwrap();
-        let key = DataKey::new(keys.load_secret("raft.key").unwrap().unwrap().try_into().unwrap());
-        let id = RaftNode::stored_id(&raft).unwrap().unwrap();
-        let (state, machine) = ClusterState::new();
-        let settings = Settings::new(id, Seed(1));
-        let node = RaftNode::start(settings, &raft, key, Box::new(machine), Arc::new(NoPeers)).unwrap();
-        node.watch().wait_for(|status| status.is_leader()).await.unwrap();
-        node.read_barrier().await.unwrap();
+        let (state, skipped) = replay(&recorded, &[]).await;
+        assert_eq!(skipped, [""; 0]);
         let view = state.view();
 
         let cluster = view.cluster().unwrap();
@@ -157,9 +229,12 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         let then: v1::ListNetworksResponse = recorded.answer("ListNetworks");
         assert_same(view.networks().map(|n| n.as_ref().into()), then.networks.into_iter());
         let then: v1::ListServicesResponse = recorded.answer("ListServices");
-        let then: Vec<v1::Service> = then.services.into_iter().filter_map(|entry| entry.service).collect();
+        let mut then: Vec<v1::Service> =
+            then.services.into_iter().filter_map(|entry| entry.service).collect();
+        then.iter_mut().for_each(swarm_proto::level::released_clients::show_ports);
         let as_then = |service: &Service| {
             let mut service: v1::Service = service.into();
+            swarm_proto::level::released_clients::show_ports(&mut service);
             let then = then.iter().find(|then| then.id == service.id).unwrap();
             // These fields describe the sender of a spec, not the service.
             let sender = then.spec.as_ref().unwrap();
@@ -183,7 +258,6 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         };
         assert_same(view.tasks().map(|t| as_then(t)), then.clone().into_iter());
         compare_data(&state, &recorded);
-        node.stop().await;
     }
 }
 
@@ -198,7 +272,11 @@ fn compare_data(state: &ClusterState, recorded: &Recorded) {
         lists.concat().into_iter().filter_map(|entry| entry.object).map(|o| (o.id.clone(), o)).collect();
     let now = view.data().map(|object| (object.id.to_string(), v1::DataObject::public(object)));
     let now: BTreeMap<_, _> = now.filter(|(id, _)| then.contains_key(id)).collect();
-    assert_eq!((now.len(), &now), (2, &then), "a secret and a config");
+    // A leader may derive a config that it does not store.
+    let stacks = Vec::from_iter(view.stacks().map(|stack| stack.id.to_string()));
+    let then: BTreeMap<_, _> = then.into_iter().filter(|(id, _)| !stacks.contains(id)).collect();
+    assert!(now.len() >= 2, "a secret and a config");
+    assert_eq!(now, then);
     let volumes: v1::ListVolumesResponse = recorded.answer("ListVolumes");
     let then: Vec<v1::Volume> = volumes.volumes.into_iter().filter_map(|entry| entry.volume).collect();
     // Backups of volumes continued after the manager's last answer.
@@ -280,6 +358,8 @@ async fn no_task_was_touched(cluster: &Cluster, recorded: &Recorded) {
     for host in &cluster.hosts {
         let containers = host.executor.containers();
         let now: Vec<_> = containers.iter().map(|(id, c)| (id.to_string(), c.starts)).collect();
+        // A task that waits for its restart delay has a container that has not started.
+        let now = Vec::from_iter(now.into_iter().filter(|(_, starts)| *starts > 0));
         let then: Vec<_> = recorded.running(&host.name).into_keys().map(|id| (id, 1)).collect();
         assert_eq!(now, then, "{}", host.name);
     }
