@@ -12,8 +12,7 @@ mod stream;
 pub use file::{About, Content, FORMAT, OpenError, Writer, about, create, open};
 pub use key::{Key, KeyError, keys};
 
-/// Follows the name of a service in a backup if a released client would restore it without some of its settings. That client
-/// then does not find the service, and shows this in the list of names. No valid name has it.
+/// Follows the names of some services in stored backups, and is no part of them. No valid name has it.
 pub const NEWER_SERVICE_SUFFIX: &str = " (needs swarmctl 0.3.0)";
 
 /// Warning about a key that is only in the cluster.

@@ -80,7 +80,7 @@ pub(crate) fn of_active(info: &mut v1::InfoResponse, active: &Member, trouble: O
     info.manager_count = u64::try_from(status.members.len()).unwrap_or(u64::MAX);
     let ids = status.members.iter().map(|m| (m.member.address.clone(), m.member.node_id.to_string()));
     info.manager_ids = ids.collect();
-    info.level = Some(role.manager.state().describe_level());
+    info.level = Some(role.manager.state().describe_version());
     info.cluster = view.cluster().map(|c| (&c.spec).into());
     if view.cluster().is_some_and(|cluster| is_key_unseen(cluster, now)) {
         info.warnings.push(UNSEEN_KEY.into());

@@ -5,8 +5,8 @@ mod authority;
 mod data_key;
 mod handover;
 mod lease;
-mod level;
 mod successor;
+mod version;
 
 use std::sync::Arc;
 

@@ -45,7 +45,7 @@ use crate::viewer_socket;
 /// Runs the daemon until SIGTERM or SIGINT.
 pub(crate) fn main(args: &Args) -> anyhow::Result<()> {
     // Before the executor opens its stores, which deletes entries that it does not know.
-    StateDir::check_level(&args.state_dir)?;
+    StateDir::check_version(&args.state_dir)?;
     swarm_sys::tls::install_provider();
     let metrics = args.metrics()?;
     let agent_runtime = runtime("swarmd-agent")?;
@@ -214,9 +214,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_opened_in_a_directory_of_a_newer_level() {
+    fn nothing_is_opened_in_a_directory_of_a_newer_version() {
         let (state, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let level = swarm_proto::level::CURRENT + 1;
+        let level = swarm_types::version::Version::CURRENT.0 + 1;
         std::fs::write(state.path().join("node.json"), format!(r#"{{"requires_newer_swarmd": {level}}}"#))
             .unwrap();
         let args = Args::parse_from([

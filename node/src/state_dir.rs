@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarm_proto::level::{CURRENT, LAST_UNREPORTED, release};
 use swarm_sys::file::{self, Durability};
 use swarm_types::id::{ClusterId, NodeId};
+use swarm_types::version::Version;
 
 /// Time for which a starting daemon waits for the end of the previous one.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
@@ -40,13 +40,13 @@ pub(crate) struct NodeRecord {
     /// True if the node was a manager once: nodes that were away since then may know no other.
     #[serde(default)]
     pub(crate) was_manager: bool,
-    /// Time of the restore, in milliseconds since 1970, if a restored cluster has called this node.
+    /// Time of the restore, in milliseconds since 1970, if a restored cluster has called this node. Stored records
+    /// can have 0, which has no effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restored_at_ms: Option<u64>,
-    /// Feature level that the log of this manager needs, if it is above that of 0.2.0. Releases refuse a record with an
-    /// unknown key, and their error names it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    requires_newer_swarmd: Option<u32>,
+    /// Cluster version, which a daemon needs to open the log of this manager.
+    #[serde(default, rename = "requires_newer_swarmd", skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_version: Option<u32>,
     /// True while the node is leaving: a restarted daemon finishes that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) leaving: bool,
@@ -63,20 +63,9 @@ impl NodeRecord {
             data_path_addr: None,
             was_manager: false,
             restored_at_ms: None,
-            requires_newer_swarmd: None,
+            cluster_version: None,
             leaving: false,
         }
-    }
-    /// Keeps daemons below a feature level from starting with this record. 0: all may.
-    pub(crate) fn require_level(&mut self, level: u32) {
-        self.requires_newer_swarmd = (level > LAST_UNREPORTED).then_some(level);
-        // The only key that 0.2.0 has and earlier releases refuse. A restore at time 0 has no effect.
-        let restored = self.restored_at_ms.filter(|at| *at > 0);
-        self.restored_at_ms = restored.or((level >= LAST_UNREPORTED).then_some(0));
-    }
-    /// Returns the feature level that [`Self::require_level`] has stored, if it excludes a release.
-    pub(crate) fn required_level(&self) -> u32 {
-        self.requires_newer_swarmd.unwrap_or(if self.restored_at_ms == Some(0) { LAST_UNREPORTED } else { 0 })
     }
     pub(crate) fn node(&self) -> NodeId {
         NodeId::new(&self.node_id)
@@ -94,11 +83,11 @@ pub(crate) enum StateDirError {
     #[error("another swarmd is using the directory {0}")]
     Taken(PathBuf),
     #[error(
-        "open {0}: written by a newer swarmd: it requires feature level {1}, but this version supports \
-         {own}. Reinstall the newer version",
-        own = release(CURRENT)
+        "open {0}: written by a newer swarmd: its cluster needs a release after {own}. Reinstall that release; the only \
+         way back is to restore a backup from before the upgrade",
+        own = Version::CURRENT
     )]
-    TooNew(PathBuf, u64),
+    TooNew(PathBuf),
     #[error("read {0}")]
     Read(PathBuf, #[source] io::Error),
     #[error("read {0}: it is damaged; restore it, or leave the swarm with --force and join again")]
@@ -109,21 +98,20 @@ pub(crate) enum StateDirError {
 
 impl StateDir {
     /// Fails if the directory needs a newer version. Changes nothing in it.
-    pub(crate) fn check_level(dir: &Path) -> Result<(), StateDirError> {
+    pub(crate) fn check_version(dir: &Path) -> Result<(), StateDirError> {
         // Read loosely, because a newer record may have other keys. `load` reports one that is damaged.
         let record = fs::read(dir.join("node.json")).unwrap_or_default();
         let record: serde_json::Value = serde_json::from_slice(&record).unwrap_or_default();
-        if let Some(level) =
-            record["requires_newer_swarmd"].as_u64().filter(|level| *level > u64::from(CURRENT))
+        if record["requires_newer_swarmd"].as_u64().is_some_and(|version| version > Version::CURRENT.0.into())
         {
-            return Err(StateDirError::TooNew(dir.to_owned(), level));
+            return Err(StateDirError::TooNew(dir.to_owned()));
         }
         Ok(())
     }
 
     /// Opens the folder and locks it for this process; the returned file holds the lock.
     pub(crate) fn open(dir: &Path) -> Result<(StateDir, File), StateDirError> {
-        Self::check_level(dir)?;
+        Self::check_version(dir)?;
         let make = |d: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(d);
         make(dir).map_err(|e| StateDirError::Folder(dir.to_owned(), e))?;
         let path = dir.join("lock");
@@ -222,17 +210,15 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_a_newer_level_is_refused_and_left_as_it_is() {
+    fn a_directory_of_a_newer_version_is_refused_and_left_as_it_is() {
         let dir = tempfile::tempdir().unwrap();
         let mut record = record();
-        for (level, opens) in [(CURRENT + 1, false), (CURRENT, true)] {
-            record.require_level(level);
+        for (version, opens) in [(Version::CURRENT.0 + 1, false), (Version::CURRENT.0, true)] {
+            record.cluster_version = Some(version);
             fs::write(dir.path().join("node.json"), serde_json::to_vec(&record).unwrap()).unwrap();
             let opened = StateDir::open(dir.path());
             assert_eq!(matches!(opened, Err(StateDirError::TooNew(..))), !opens);
             assert_eq!(fs::read_dir(dir.path()).unwrap().count() > 1, opens);
         }
-        record.require_level(0);
-        assert_eq!(record, self::record());
     }
 }

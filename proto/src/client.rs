@@ -17,7 +17,7 @@ use crate::{NODE_METADATA, STALE_METADATA};
 /// Client of the managers' services.
 pub type Control<T = Channel> = ControlClient<InterceptedService<T, Mark>>;
 /// Client of a node's services.
-pub type NodeApi = NodeApiClient<InterceptedService<Channel, ToNode>>;
+pub type NodeApi<T = Channel> = NodeApiClient<InterceptedService<T, ToNode>>;
 
 /// Maximum size of an answer in bytes, large enough for the list of all tasks of a large cluster.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
@@ -63,7 +63,11 @@ where
 }
 
 /// Returns a client of the services of the node with this id, or of the connected node without an id.
-pub fn node_api(channel: Channel, node: Option<MetadataValue<Ascii>>) -> NodeApi {
+pub fn node_api<T>(channel: T, node: Option<MetadataValue<Ascii>>) -> NodeApi<T>
+where
+    T: Service<http::Request<tonic::body::Body>, Response = http::Response<tonic::body::Body>>,
+    T::Error: Into<StdError> + Send + Sync,
+{
     NodeApiClient::with_interceptor(channel, ToNode(node)).max_decoding_message_size(MAX_ANSWER_BYTES)
 }
 
@@ -73,7 +77,7 @@ pub fn standalone(channel: Channel) -> StandaloneClient<Channel> {
 }
 
 /// Returns the tasks of services and of nodes, given by name or id, or all tasks if there are none of either. They are requested
-/// in parts. A manager that is too old for that sends all at once.
+/// in parts.
 ///
 /// # Errors
 /// The manager does not answer, or does not have one of the services or nodes.

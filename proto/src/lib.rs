@@ -17,13 +17,13 @@ pub mod client;
 pub mod convert;
 pub mod docker_route;
 mod image_name;
-pub mod level;
 mod networks;
 pub mod refusal;
 mod released_text;
 pub mod rights;
 mod save_method;
 pub mod snapshot;
+pub mod stamps;
 
 /// Kind of traffic of a connection. Images, logs, snapshots and Raft log entries have separate connections. On a shared
 /// one, urgent messages would wait behind them, and on a slow line their sender would be considered dead.
@@ -51,9 +51,9 @@ pub const REMOVED_METADATA: &str = "swarm-removed";
 pub const NODE_METADATA: &str = "swarm-node";
 /// Metadata key for the id of the `OpenCalls` command that a node answers with a connection.
 pub const COMMAND_METADATA: &str = "swarm-command";
-/// Metadata key for [`level::raise_warning`], in the response to a call that has raised the feature level.
-pub const LEVEL_WARNING_METADATA: &str = "swarm-level-warning";
-/// Error for the images of a node that is down. Released clients compare it.
+/// Metadata key for the number of the cluster version, in every response of a manager.
+pub const VERSION_METADATA: &str = "swarm-cluster-version";
+/// Error for the images of a node that is down.
 pub const NODE_DOWN: &str = "the node is down";
 /// Maximum size of a message in bytes. Larger data is sent as a stream of chunks.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;

@@ -218,6 +218,11 @@ pub fn check(path: &str, rights: &Rights) -> Result<InStacks, String> {
     ))
 }
 
+/// True for a call of users that may change something.
+pub fn is_writing(path: &str) -> bool {
+    RIGHTS.iter().any(|(known, right, _)| *known == path && *right != View)
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -26,6 +26,7 @@ use crate::meta::{Annotations, Meta};
 use crate::network::floating::FloatingAddress;
 use crate::network::published_ports::{ModeOrigin, PublishedPorts};
 use crate::time::Timestamp;
+use crate::version::Version;
 use crate::volume::backup::BackupTarget;
 
 /// The cluster as stored. There is exactly one, named `default`.
@@ -37,8 +38,8 @@ pub struct Cluster {
     pub meta: Meta,
     /// Settings.
     pub spec: ClusterSpec,
-    /// Feature level of the release that has created the cluster; 0 for those before 0.6.0.
-    pub founder_level: u32,
+    /// Cluster version, as stored: see [`Version::effective`].
+    pub version: Version,
     /// Account at the authority that issues the certificates of domains; none: the cluster's own authority does.
     pub acme: Option<crate::domain::acme::AcmeAccount>,
     /// State of these certificates, by name.

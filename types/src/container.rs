@@ -31,7 +31,6 @@ use crate::container::user_namespace::Userns;
 use crate::data::DataReference;
 use crate::id::TaskId;
 use crate::meta::Labels;
-use crate::template::task::is_released;
 
 /// Program of a task and its environment. An empty field stands for the image's setting.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -97,71 +96,9 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Returns the level of features that a node must support to run this container: 0 for those of the first release
-    /// (0.1.0), 1 for those of the second, 2 for templates other than single fields, 3 for CPU shares. A node of a lower
-    /// level would run it without its secrets or its volume, or could not expand its settings.
-    pub fn level(&self) -> u32 {
-        let old = ContainerSpec {
-            data: Vec::new(),
-            health: HealthSpec::default(),
-            groups: Vec::new(),
-            tty: false,
-            no_pull: false,
-            open_stdin: false,
-            init: false,
-            privileges: Privileges { userns: self.privileges.userns, ..Privileges::default() },
-            ulimits: Vec::new(),
-            sysctls: BTreeMap::new(),
-            dns: DnsSettings::default(),
-            oom_score_adj: 0,
-            shm_bytes: 0,
-            log: LogDriver::default(),
-            ..self.clone()
-        };
-        if self.is_web_interface() {
-            return if crate::web::own_host(self).is_some() {
-                crate::web::PORT_LEVEL
-            } else {
-                crate::web::LEVEL
-            };
-        }
-        if self.log.needs_level() {
-            return log::LEVEL;
-        }
-        if self.privileges.userns == Userns::Required {
-            return crate::container::user_namespace::REQUIRED_LEVEL;
-        }
-        if self.cpu_shares != 0 {
-            return 3;
-        }
-        // Released nodes would run it without its AppArmor profile or SELinux label.
-        if self.privileges.labels.has_profile() || self.privileges.labels.has_label() {
-            return 3;
-        }
-        if self.has_new_templates() {
-            return 2;
-        }
-        let has_volume = self.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
-        u32::from(has_volume || old != *self)
-    }
-
     /// True if it serves the [web interface](crate::web). Docker's client adds a digest if some registry answers for the name.
     pub fn is_web_interface(&self) -> bool {
         crate::image::name::without_digest(&self.image) == crate::web::IMAGE
-    }
-    /// True if nodes of released versions cannot expand the templates in the settings.
-    fn has_new_templates(&self) -> bool {
-        let mut texts: Vec<&String> = self.env.iter().chain([&self.hostname]).collect();
-        let mut has_label = false;
-        for mount in &self.mounts {
-            texts.extend([&mount.source, &mount.target]);
-            if let MountKind::Volume(volume) = &mount.kind {
-                texts.extend(volume.options.values().chain([&volume.subpath]));
-                // Released versions do not expand labels.
-                has_label |= volume.labels.values().any(|label| label.contains("{{"));
-            }
-        }
-        has_label || !texts.into_iter().all(|text| is_released(text))
     }
     /// True if a container of either spec runs in the same way. They may differ in how the missing source of a mount is
     /// created, because a container that runs has it, and in whether the same version of a secret or config is pinned.
@@ -204,11 +141,6 @@ impl ContainerSpec {
         self.privileges.is_host_access()
     }
 }
-
-/// Level of nodes that put tasks on their default bridge.
-pub const NODE_BRIDGE_LEVEL: u32 = 3;
-/// Feature level of this version, which its nodes report. Every release has the next number.
-pub const CONTAINER_LEVEL: u32 = 8;
 
 /// Rights of a program that differ from Docker's default.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -326,12 +258,6 @@ mod tests {
         assert!(spec(true, "/a").runs_as(&spec(false, "/a")));
         assert!(!spec(true, "/a").runs_as(&spec(false, "/b")));
         assert!(!spec(true, "/a").runs_as(&ContainerSpec::default()));
-    }
-
-    #[test]
-    fn cpu_shares_need_a_node_that_is_newer_than_level_2() {
-        let spec = ContainerSpec { cpu_shares: 512, ..ContainerSpec::default() };
-        assert!((3..=CONTAINER_LEVEL).contains(&spec.level()));
     }
 
     #[test]

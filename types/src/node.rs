@@ -13,6 +13,7 @@ use crate::standalone::{StandalonePlaces, StandaloneRequest};
 use crate::task::placement::Platform;
 use crate::task::resources::Resources;
 use crate::time::Timestamp;
+use crate::version::Version;
 
 /// A node as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -125,8 +126,8 @@ pub struct NodeDescription {
     pub network: NetworkDescription,
     /// Resource limits that the machine cannot enforce (`cpu`, `memory`, `pids`).
     pub missing_controllers: Vec<String>,
-    /// Highest [`level`](crate::container::ContainerSpec::level) of containers that the node supports.
-    pub container_level: u32,
+    /// Highest cluster version that its swarmd has.
+    pub version: Version,
     /// True if the node accepts tasks with access to the host ([`crate::container::Privileges::is_host_access`]).
     pub allows_host_access: bool,
     /// Number of generic resources by kind (`gpu`), including the named ones.

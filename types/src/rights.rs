@@ -11,10 +11,6 @@ use std::str::FromStr;
 
 use crate::meta::{Labels, STACK_LABEL};
 
-/// [Level](crate::container::CONTAINER_LEVEL) of the managers that enforce rights.
-pub const LEVEL: u32 = 3;
-/// The same for operators without host access.
-pub const NO_HOST_LEVEL: u32 = 8;
 /// Most stacks of one user.
 const MOST_STACKS: usize = 32;
 /// Most characters of a stack's name.

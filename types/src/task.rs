@@ -21,7 +21,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::container::health::{HealthState, HealthStatus};
-use crate::container::{ContainerNetwork, ContainerSpec, NODE_BRIDGE_LEVEL};
+use crate::container::{ContainerNetwork, ContainerSpec};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Annotations, Meta};
 use crate::network::endpoint::Port;
@@ -80,13 +80,6 @@ impl TaskSpec {
             && self.container.network == ContainerNetwork::Loopback
             && self.networks.is_empty()
             && !self.gateway
-    }
-    /// Returns the level of features that a node must support to run the task: see [`ContainerSpec::level`].
-    pub fn level(&self) -> u32 {
-        if self.host_ports.iter().any(|port| port.is_restricted) {
-            return self.container.level().max(crate::network::port_source::LEVEL);
-        }
-        self.container.level().max(if self.is_on_node_bridge() { NODE_BRIDGE_LEVEL } else { 0 })
     }
     /// True if tasks of both specs run in the same way. Only the nodes on which they may run can differ.
     pub fn runs_as(&self, other: &TaskSpec) -> bool {

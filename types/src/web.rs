@@ -13,10 +13,6 @@ use crate::id::NodeId;
 use crate::rights::Rights;
 use crate::time::Timestamp;
 
-/// [Level](crate::container::CONTAINER_LEVEL) of the nodes that run the service.
-pub const LEVEL: u32 = 6;
-/// Level of the nodes that serve the interface at a port of its own.
-pub const PORT_LEVEL: u32 = 7;
 /// Name of the service.
 pub const SERVICE: &str = "swarmd-ui";
 /// Image of the service. It is never pulled: each node mounts its own `swarmctl` into an empty file system.

@@ -5,16 +5,14 @@ mod ls;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_ctl_base::level;
 use swarm_ctl_flags::duration;
 use swarm_identity::credentials::{Credentials, certs_to_pem, key_to_pem};
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1::{
-    GetClusterRequest, GetClusterResponse, IssueAdminCertificateRequest, ListNodesRequest,
-    UpdateClusterRequest,
+    GetClusterRequest, GetClusterResponse, IssueAdminCertificateRequest, UpdateClusterRequest,
 };
 use swarm_sys::error::chain;
-use swarm_types::rights::{LEVEL, NO_HOST_LEVEL, Rights, RightsError, UserRole};
+use swarm_types::rights::{Rights, RightsError, UserRole};
 
 pub use ls::FILTERS;
 use swarm_ctl_base::client::Client;
@@ -106,14 +104,11 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
         ..Default::default()
     };
     let client = Client::connect(globals).await?;
-    if rights.is_limited() {
-        let is_kept_from_hosts = rights.is_host_operator() && !args.host_access;
-        check_managers(&client, if is_kept_from_hosts { NO_HOST_LEVEL } else { LEVEL }).await?;
-    }
+    check_limit(&client, args.host_access, [&rights]).await?;
     let (credentials, addrs) = issue(request, &client).await?;
-    let issued = credentials.identity().map(|identity| identity.rights).ok();
-    let issued = issued.filter(|issued| issued.clone().without_host_access() == rights.without_host_access());
-    let grants = grants(&issued.ok_or_else(|| too_old("the leader"))?);
+    let issued =
+        credentials.identity().map_err(|e| Failure::Refused(format!("read the new certificate: {e}")))?;
+    let grants = grants(&issued.rights);
     match (args.output, args.docker) {
         (Some(file), _) => write(&credentials, &addrs, &file, &grants),
         (None, Some(dir)) => write_for_docker(&credentials, &addrs, &dir, &grants),
@@ -129,22 +124,16 @@ pub(crate) fn check_host_access<'a>(is_given: bool, rights: impl IntoIterator<It
     }
 }
 
-/// Fails if a manager is below the level of a limit. As the leader, it would issue and list a certificate without it.
-async fn check_managers(client: &Client, level: u32) -> Outcome {
-    let nodes = client.control().list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
-    let managers = nodes.into_iter().filter(|entry| entry.manager.is_some());
-    let mut descriptions = managers.filter_map(|entry| entry.node?.description);
-    match descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < level) {
-        Some(old) => Err(too_old(&format!("manager {}", old.hostname))),
-        None => Ok(()),
+/// Fails if an operator is to have no host access, and a manager may ignore that limit.
+pub(crate) async fn check_limit<'a>(
+    client: &Client,
+    has_host_access: bool,
+    rights: impl IntoIterator<Item = &'a Rights>,
+) -> Outcome {
+    if !has_host_access && rights.into_iter().any(Rights::is_host_operator) {
+        client.require_version("an operator without host access").await?;
     }
-}
-
-fn too_old(manager: &str) -> Failure {
-    Failure::Refused(format!(
-        "create a certificate with a role: {manager} runs a release that does not support these permissions: {}",
-        level::UPGRADE_MANAGERS
-    ))
+    Ok(())
 }
 
 fn grants(rights: &Rights) -> String {
@@ -160,8 +149,6 @@ fn grants(rights: &Rights) -> String {
 async fn revoke(name: String, globals: &Globals) -> Outcome {
     let request = UpdateClusterRequest { revoke_admin: name.clone(), ..UpdateClusterRequest::default() };
     let client = Client::connect(globals).await?;
-    let row = swarm_proto::level::TABLE.iter().filter(|row| row.name == "Cluster.revoked_admins");
-    Box::pin(level::check(&client, row.collect())).await?;
     let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
     client.control().update_cluster(request).await?;
     // Fails if the caller's own certificate was revoked.

@@ -7,7 +7,6 @@ mod finding;
 mod gather;
 mod image;
 mod in_both;
-mod level;
 mod limit;
 mod log;
 mod open_port;
@@ -21,7 +20,7 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Format, Listing};
-use swarm_ctl_cluster::{domain, task, volume};
+use swarm_ctl_cluster::{task, volume};
 
 pub(crate) use finding::of_trouble;
 use finding::{Cluster, Finding, Verdict};
@@ -66,8 +65,6 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
         task::user_namespace::print_all(&client).await;
         limit::print(&client, &cluster).await;
         docker::print_closed_ports(&client, &cluster).await;
-        volume::unchosen::print(&client).await?;
-        domain::closing::print(&client).await?;
     }
     if findings.iter().all(|finding| finding.result == Verdict::Right) {
         Ok(())

@@ -8,11 +8,11 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarm_ctl_base::client::NodeApi;
 use swarm_ctl_base::docker_api::{DockerApi, Dockerd, Route};
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_gateway_model::request::service;
 use swarm_gateway_model::summary::{ContainerSummary, VolumeList, VolumeSummary};
-use swarm_proto::client::NodeApi;
 
 use self::answer::{Data, Image, Info, Network, Service, Task, Verbatim};
 

@@ -9,9 +9,10 @@ use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::template::Template;
 use swarm_ctl_base::output::{self, human};
-use swarm_ctl_base::{level, system};
+use swarm_ctl_base::system;
 use swarm_proto::v1::{ClusterSpec, InfoRequest, InfoResponse};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -86,9 +87,14 @@ fn object(info: &InfoResponse) -> Value {
             "RemoteManagers": managers, "Nodes": info.node_count, "Managers": info.manager_count,
             "ClusterID": info.cluster_id, "CertExpiresAt": cert_ends,
             "Cluster": cluster, "FeatureLevel": info.level.as_ref().map(|level| level.level),
+            "ClusterVersion": cluster_version(info).map(|version| version.to_string()),
         },
         "Warnings": info.warnings, "SecurityModules": info.security_modules,
     })
+}
+
+fn cluster_version(info: &InfoResponse) -> Option<Version> {
+    info.level.as_ref().map(|level| Version(level.level).effective())
 }
 
 fn settings(cluster: &ClusterSpec, line: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
@@ -142,9 +148,8 @@ fn sheet(info: &InfoResponse, now: Timestamp) -> String {
         line(1, "Managers", &info.manager_count);
         line(1, "Nodes", &info.node_count);
     }
-    if let Some(level) = &info.level {
-        line(1, "Feature Level", &level.level);
-        line(1, "Feature Level Held Back By", &level::older_managers(level));
+    if let Some(version) = cluster_version(info) {
+        line(1, "Cluster Version", &version);
     }
     if let Some(cluster) = &info.cluster {
         settings(cluster, &mut |key, value| line(1, key, value));

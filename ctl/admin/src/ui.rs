@@ -78,8 +78,5 @@ fn program() -> std::process::Command {
 /// Checks `--host-access` for these rights. Without it, an operator needs managers that apply the limit.
 async fn check_host_access(client: &Client, is_given: bool, rights: &[&Rights]) -> Outcome {
     crate::admin_cert::check_host_access(is_given, rights.iter().copied())?;
-    if !is_given && rights.iter().any(|rights| rights.is_host_operator()) {
-        enable::managers(client, swarm_types::rights::NO_HOST_LEVEL).await?;
-    }
-    Ok(())
+    crate::admin_cert::check_limit(client, is_given, rights.iter().copied()).await
 }

@@ -11,14 +11,15 @@ use std::time::Duration;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::{Contexts, Globals};
 use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::ssh::Destination;
-use swarm_ctl_base::{level, output};
-use swarm_ctl_cluster::{domain, dry_run, volume};
+use swarm_ctl_cluster::{domain, dry_run};
 use swarm_proto::v1;
-use swarm_types::cluster::upgrade::{Member, Snapshot, Step, Upgrade, next, order};
+use swarm_types::cluster::upgrade::{Member, Presence, Snapshot, Step, Upgrade, check_path, next, order};
 use swarm_types::cluster::version::is_older;
 use swarm_types::node::{Node, NodeState, Role};
+use swarm_types::version::{self, Version};
 use tokio::time::{Instant, sleep};
 
 use crate::remote::install::Installed;
@@ -28,19 +29,23 @@ use node::Target;
 /// Interval at which the cluster is looked at while it recovers.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
+/// Advice for a user who wants the former release again.
+const WAY_BACK: &str = "to return to an earlier release, install it on all nodes, and restore a backup from before the \
+                        upgrade with `swarmctl init --restore`; see docs/upgrading.md";
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Workers are upgraded first and the leader last. Each node is upgraded once the previous one is ready and all services \
                         run; containers keep running. Stops at the first error; run it again to resume.\n\
                         Nodes that were added with `join --ssh` have a known SSH address. For others: --ssh NODE=USER@HOST\n\
-                        Example: swarmctl upgrade --dry-run dist/swarmd_0.2.0_amd64.deb"
+                        Example: swarmctl upgrade --dry-run dist/swarmd_0.7.0_amd64.deb"
 )]
 pub struct Args {
     /// Only show the order, the versions, what would be installed, and the tasks that would start or stop
     #[arg(long)]
     dry_run: bool,
-    /// Allow installing a version older than the node's. It may be unable to read newer data
-    #[arg(long)]
+    /// Only accepted for its error
+    #[arg(long, hide = true)]
     downgrade: bool,
     /// Skip this node; may be repeated
     #[arg(long, value_name = "NODE")]
@@ -59,36 +64,18 @@ pub struct Args {
     file: String,
 }
 
-/// Prints what changes for services when the managers are upgraded.
-async fn print_notes(globals: &Globals) -> Outcome {
-    let client = Client::connect(globals).await?;
-    volume::unchosen::print(&client).await?;
-    domain::closing::print(&client).await
-}
-
-/// Fails if the upgrade would hide that the state of a manager lacks settings.
-async fn check_levels(globals: &Globals, chosen: &[&Member]) -> Outcome {
-    let older = level::list_older_managers(&Client::connect(globals).await?).await?;
-    let is_chosen = |id| chosen.iter().any(|member| member.id == id);
-    let Some(old) = older.iter().find(|old| old.is_too_old() && is_chosen(old.node.id)) else {
-        return Ok(());
-    };
-    let name = old.node.display_name();
-    Err(Failure::Refused(format!(
-        "manager {name} is older than the cluster's settings, so its copy of the state may be incomplete, and an upgrade \
-         does not repair it: run `swarmctl node demote {name}`, upgrade, then promote it again"
-    )))
-}
-
 pub async fn run(args: Args, globals: &Globals) -> Outcome {
+    if args.downgrade {
+        return Err(Failure::Usage(format!("--downgrade is no longer supported: {WAY_BACK}")));
+    }
     let release = Release::open(&args.file).await?;
     let now = look(globals).await?;
-    print_notes(globals).await?;
     let skipped = references(&now.members, &args.skip)?;
     let chosen: Vec<&Member> = now.members.iter().filter(|member| !skipped.contains(&member.id)).collect();
-    Box::pin(check_levels(globals, &chosen)).await?;
+    check_path(&now.members, &release.version)
+        .map_err(|why| Failure::Refused(format!("nothing was changed: {why}")))?;
     let ways = ways(&args, globals, &now.members)?;
-    let targets = reach(&chosen, &ways, &release, args.downgrade).await?;
+    let targets = reach(&chosen, &ways, &release).await?;
     let mut upgrade = Upgrade {
         remaining: chosen.iter().map(|member| member.id).collect(),
         skipped,
@@ -106,8 +93,7 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
             .column("To", "TO", |_| &release.version)
             .column("Package", "PACKAGE", |(_, target)| &target.package.file)
             .finish();
-        // The managers can simulate only the features of their own version.
-        let shows_tasks = args.format.is_none() && !args.downgrade;
+        let shows_tasks = args.format.is_none();
         output::text(&listing.render(&Format { format: args.format, quiet: false })?);
         if shows_tasks {
             let nodes = order(&now.members, &upgrade.remaining).into_iter();
@@ -122,7 +108,6 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
     go(&mut upgrade, now, &targets, &release, globals).await?;
     output::line(&format!("All nodes run {}.", release.version));
     let client = Client::connect(globals).await?;
-    // Earlier releases have served some names that Traefik did not serve to everyone.
     let domains = client.control().list_domains(v1::ListDomainsRequest {}).await?.into_inner().domains;
     output::warnings(&domain::closed(&domains));
     output::warnings(&super::check::open_ports(&client).await);
@@ -191,11 +176,9 @@ fn stopped(why: &str, last: Option<&Target>, upgrade: &Upgrade) -> Failure {
     };
     Failure::Refused(format!(
         "the upgrade stopped after {}, and {} nodes were not touched: {why}.\n\
-         To resume after fixing the problem: run the same command again.\nTo roll back {}: {}",
+         To resume after fixing the problem: run the same command again. The cluster works in the meantime.",
         last.name,
-        upgrade.remaining.len(),
-        last.name,
-        last.way_back()
+        upgrade.remaining.len()
     ))
 }
 
@@ -205,7 +188,10 @@ async fn look(globals: &Globals) -> Outcome<Snapshot> {
     let entries = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
     let services = client.control().list_services(v1::ListServicesRequest {}).await?.into_inner().services;
     let entries = entries.into_iter().map(super::node::entry).collect::<Outcome<Vec<_>>>()?;
-    let members = entries.into_iter().map(|(node, manager)| member(&node, manager.as_ref())).collect();
+    let cluster = client.control().get_cluster(v1::GetClusterRequest {}).await?.into_inner();
+    let version = Version(cluster.level.map_or(0, |level| level.level));
+    let members =
+        entries.into_iter().map(|(node, manager)| member(&node, manager.as_ref(), version)).collect();
     let incomplete = services
         .iter()
         .filter(|entry| entry.running_tasks < entry.desired_tasks)
@@ -213,15 +199,23 @@ async fn look(globals: &Globals) -> Outcome<Snapshot> {
     Ok(Snapshot { members, incomplete: incomplete.collect() })
 }
 
-fn member(node: &Node, manager: Option<&v1::ManagerStatus>) -> Member {
+fn member(node: &Node, manager: Option<&v1::ManagerStatus>, cluster: Version) -> Member {
     let is_leader = manager.is_some_and(|manager| manager.leader);
     let is_reachable = manager.is_none_or(|manager| manager.leader || manager.reachable);
+    let role = if manager.is_some() { Role::Manager } else { node.role };
+    let presence = match (node.status.state, role) {
+        (NodeState::Ready, _) if is_reachable => Presence::Ready,
+        _ if version::refusal(node, cluster).is_some() => Presence::Refused,
+        (NodeState::Down, Role::Worker) => Presence::Gone,
+        _ => Presence::Awaited,
+    };
     Member {
         id: node.id,
         name: node.display_name().to_owned(),
-        role: if manager.is_some() { Role::Manager } else { node.role },
+        role,
         is_leader,
-        is_ready: node.status.state == NodeState::Ready && is_reachable,
+        presence,
+        release: node.description.engine_version.clone(),
     }
 }
 
@@ -261,7 +255,6 @@ async fn reach(
     members: &[&Member],
     ways: &BTreeMap<String, Destination>,
     release: &Release,
-    may_go_back: bool,
 ) -> Outcome<BTreeMap<String, Target>> {
     let mut targets = BTreeMap::new();
     let mut refused = Vec::new();
@@ -274,12 +267,10 @@ async fn reach(
             ))),
         };
         match target {
-            Ok(target) if is_older(&release.version, &target.version) && !may_go_back => {
-                refused.push(format!(
-                    "{}: has {}, which is newer; use --downgrade to install {} anyway",
-                    member.name, target.version, release.version
-                ))
-            }
+            Ok(target) if is_older(&release.version, &target.version) => refused.push(format!(
+                "{}: has {}, which is newer than {}; {WAY_BACK}",
+                member.name, target.version, release.version
+            )),
             Ok(target) => drop(targets.insert(member.id.to_string(), target)),
             Err(failure) => refused.push(format!("{}: {failure}", member.name)),
         }
@@ -301,9 +292,18 @@ mod tests {
     fn an_unreachable_manager_is_not_ready() {
         let node = swarm_types::testing::manager("m1");
         let status = |leader, reachable| v1::ManagerStatus { leader, reachable, addr: String::new() };
-        assert!(member(&node, Some(&status(true, false))).is_ready);
-        assert!(!member(&node, Some(&status(false, false))).is_ready);
-        assert!(member(&swarm_types::testing::node("w1"), None).is_ready);
+        let presence = |status| member(&node, Some(&status), Version::CURRENT).presence;
+        assert_eq!(presence(status(true, false)), Presence::Ready);
+        assert_eq!(presence(status(false, false)), Presence::Awaited);
+    }
+
+    #[test]
+    fn a_worker_below_the_cluster_version_is_refused_and_not_down() {
+        let mut node = swarm_types::testing::node("w1");
+        (node.description.version, node.description.engine_version) = (Version::PREVIOUS, "0.6.0".into());
+        node.status.state = NodeState::Down;
+        let presence = |cluster| member(&node, None, cluster).presence;
+        assert_eq!([Version::PREVIOUS, Version::CURRENT].map(presence), [Presence::Gone, Presence::Refused]);
     }
 
     #[test]

@@ -3,30 +3,36 @@
 mod dial;
 mod local;
 mod tasks;
+mod version;
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use swarm_proto::client::{self, Control, NodeApi};
+use swarm_proto::client::{self, Control};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_proto::v1::local_node_client::LocalNodeClient;
 use swarm_proto::v1::web_admin_client::WebAdminClient;
 use swarm_sys::error::chain;
 use swarm_types::network::Network;
+use swarm_types::version::Version;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use tower::util::{BoxService, MapResponse};
+use tower::util::BoxService;
 
 use crate::endpoint::{Contexts, Globals, Target};
 use crate::error::{Failure, Outcome};
 use crate::own_certificate;
 pub use dial::{Dialer, Protocol, RELAY};
 pub use tasks::{Tasks, standalone, task_name};
+pub use version::Checked;
+
+/// Client of a node's services.
+pub type NodeApi = client::NodeApi<Checked>;
 
 /// Interval and timeout of HTTP/2 pings. Calls to a daemon that is frozen or unreachable fail after both.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -42,6 +48,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 #[derive(Clone)]
 pub struct Client {
     channel: Channel,
+    /// The same connection, for calls that concern the cluster.
+    checked: Checked,
     stale: bool,
     target: Arc<Target>,
     /// Id of the connected node, set once it turns out to be a worker.
@@ -122,6 +130,7 @@ impl Client {
 
     fn on(channel: Channel, target: Target) -> Client {
         Client {
+            checked: Checked::new(channel.clone()),
             channel,
             stale: false,
             target: Arc::new(target),
@@ -166,24 +175,28 @@ impl Client {
     pub fn stale(&self) -> Client {
         Client { stale: true, ..self.clone() }
     }
-    /// Returns a client of the managers' API, which prints a warning if a call raises the feature level.
-    pub fn control(&self) -> Control<WarningChannel> {
-        client::control(WarningChannel::new(self.channel.clone(), print_level_warning), self.stale)
+    /// Returns a client of the managers' API.
+    pub fn control(&self) -> Control<Checked> {
+        client::control(self.checked.clone(), self.stale)
     }
-    /// Returns a client for the logins of the web interface, which prints the same warning.
-    pub fn web_admin(&self) -> WebAdminClient<WarningChannel> {
-        WebAdminClient::new(WarningChannel::new(self.channel.clone(), print_level_warning))
+    /// Returns a client for the logins of the web interface.
+    pub fn web_admin(&self) -> WebAdminClient<Checked> {
+        WebAdminClient::new(self.checked.clone())
+    }
+    /// Fails until the cluster has the version of this release. It is for a protection that no field of the request shows.
+    pub async fn require_version(&self, what: &str) -> Outcome {
+        Ok(Box::pin(self.checked.require(Version::CURRENT, what)).await?)
     }
     /// Returns a client of the API of the node with this id. A manager forwards the calls.
     pub fn node_api(&self, node: &str) -> NodeApi {
         let is_connected = self.worker.get().is_some_and(|own| own == node);
         let id = MetadataValue::try_from(node).unwrap_or_else(|_| MetadataValue::from_static(""));
-        client::node_api(self.channel.clone(), (!is_connected).then_some(id))
+        client::node_api(self.checked.clone(), (!is_connected).then_some(id))
     }
     /// Returns a client of the API of the connected node, which may belong to no cluster.
     pub async fn own_node_api(&self) -> Outcome<NodeApi> {
         if self.target.url.starts_with("unix://") {
-            return Ok(client::node_api(self.channel.clone(), None));
+            return Ok(client::node_api(self.checked.clone(), None));
         }
         // The port for other nodes forwards each call to the node that it names.
         Ok(self.node_api(&self.node_reference("self").await?))
@@ -218,15 +231,6 @@ impl Client {
         let id = self.own_node().await;
         id.ok_or_else(|| Failure::Refused("`self`: this node is not part of a swarm, or not local".into()))
     }
-}
-
-type Response = http::Response<tonic::body::Body>;
-type WarningChannel = MapResponse<Channel, fn(Response) -> Response>;
-
-fn print_level_warning(response: Response) -> Response {
-    let warning = response.headers().get(swarm_proto::LEVEL_WARNING_METADATA);
-    crate::output::warnings(warning.and_then(|text| text.to_str().ok()).map(str::to_owned).as_slice());
-    response
 }
 
 /// Returns an endpoint with a placeholder name, which is never resolved: [`connector`] dials the target's addresses.
@@ -302,8 +306,7 @@ impl From<Status> for Failure {
             )),
             Code::DeadlineExceeded => Failure::Refused(format!("request timed out: {text}")),
             _ if Refusal::of(&status) == Some(Refusal::UnknownCall) => Failure::Refused(format!(
-                "a manager runs an earlier release without this command ({text}): {}",
-                crate::level::UPGRADE_MANAGERS
+                "a manager runs an earlier release without this command ({text}): upgrade the cluster first"
             )),
             Code::PermissionDenied | Code::Unauthenticated => Failure::Refused(format!("not allowed: {text}")),
             Code::Internal | Code::Unknown | Code::DataLoss => {

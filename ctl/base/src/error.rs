@@ -94,17 +94,6 @@ impl Failure {
     pub fn is_missing(&self) -> bool {
         matches!(self, Failure::NotFound(_) | Failure::Daemon { status: 404, .. })
     }
-    /// Returns the error of a call that released managers do not have. They refuse it as they do a call without permission.
-    pub fn of_new_call(attempt: &str, status: tonic::Status) -> Self {
-        if ![tonic::Code::PermissionDenied, tonic::Code::Unimplemented].contains(&status.code()) {
-            return status.into();
-        }
-        let why = status.message();
-        Failure::Refused(format!(
-            "{attempt}: {why}. If a manager runs an older release, {}",
-            crate::level::UPGRADE_MANAGERS
-        ))
-    }
     /// Returns the error for a failed operation on a file or the terminal.
     pub fn io(attempt: impl std::fmt::Display, source: &std::io::Error) -> Self {
         Failure::Refused(format!("{attempt}: {source}"))

@@ -19,7 +19,6 @@ pub mod docker_name;
 pub mod endpoint;
 pub mod error;
 pub mod inspect;
-pub mod level;
 pub mod output;
 pub mod own_certificate;
 pub mod prompt;

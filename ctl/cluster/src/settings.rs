@@ -2,7 +2,6 @@
 
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{self, GetClusterRequest, UpdateClusterRequest};
 use swarm_types::cluster::ClusterSpec;
@@ -39,8 +38,6 @@ pub async fn update(
             control.get_cluster(GetClusterRequest {}).await?.into_inner().cluster.unwrap_or_default();
         let version = cluster.meta.unwrap_or_default().version;
         let request = UpdateClusterRequest { version, ..request(cluster.spec.clone())? };
-        let added = request.spec.iter().flat_map(|spec| level::added(cluster.spec.as_ref(), spec));
-        level::check(client, added.collect()).await?;
         match control.update_cluster(request).await.map_err(Failure::from) {
             Ok(_) => return Ok(()),
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}

@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::error::Outcome;
+use swarm_ctl_base::output;
 use swarm_proto::v1::{Finding, GetReasonsRequest, GetReasonsResponse, Remedy};
 use swarm_types::service::Service;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Most findings of a service below the table of `service ps`.
 const MOST_NOTES: usize = 3;
@@ -35,22 +35,8 @@ pub struct Args {
 
 pub async fn run(args: Args, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
-    let GetReasonsResponse { findings, verdict } = match get(
-        &client,
-        &args.kind.unwrap_or_default(),
-        &args.reference,
-    )
-    .await
-    {
-        Err(status) if status.code() == Code::Unimplemented => {
-            return Err(Failure::Refused(format!(
-                "the manager runs an older version that does not report reasons: see `swarmctl service ps --no-trunc \
-                 SERVICE`, or {}",
-                level::UPGRADE_MANAGERS
-            )));
-        }
-        other => other?,
-    };
+    let GetReasonsResponse { findings, verdict } =
+        get(&client, &args.kind.unwrap_or_default(), &args.reference).await?;
     for (at, finding) in findings.iter().enumerate() {
         let mut json = as_json(finding);
         if let Some(verdict) = verdict.as_ref().filter(|_| at == 0) {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use futures::StreamExt;
-use swarm_proto::client::NodeApi;
+use swarm_ctl_base::client::NodeApi;
 use swarm_proto::v1::build_image_request::Message;
 use swarm_proto::v1::{BuildHeader, BuildImageRequest};
 use swarm_types::container::{HOST_GATEWAY, HostName};

@@ -10,13 +10,13 @@ use swarm_ctl_base::client;
 use swarm_ctl_docker::buildx;
 use swarm_proto::v1;
 use swarm_proto::v1::control_server::{Control, ControlServer};
-use swarm_types::cluster::ClusterSpec;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::testing;
+use swarm_types::version::Version;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -50,8 +50,8 @@ struct Fake {
     settings: Mutex<Vec<v1::UpdateClusterRequest>>,
     /// Received commands of dry runs, which it refuses.
     tried: Mutex<Vec<v1::DryRunCommand>>,
-    /// Feature level of the only node; `None`: it does not list nodes.
-    level: Option<u32>,
+    /// Version of the only node, which like 0.6.0 does not check requests; `None`: the current one, and it does not list nodes.
+    version: Option<Version>,
 }
 
 impl Fake {
@@ -146,7 +146,9 @@ macro_rules! fake {
                 &self,
                 _: Request<v1::GetClusterRequest>,
             ) -> Result<Response<v1::GetClusterResponse>, Status> {
-                let spec = Some((&ClusterSpec::default()).into());
+                let sender_level = self.version.unwrap_or(Version::CURRENT).0;
+                let shown = v1::Cluster::public(&swarm_types::cluster::Cluster::default()).spec;
+                let spec = shown.map(|spec| v1::ClusterSpec { sender_level, ..spec });
                 let version = self.settings.lock().unwrap().len() as u64 + 7;
                 let meta = Some(v1::Meta { version, ..v1::Meta::default() });
                 let cluster = Some(v1::Cluster { spec, meta, ..v1::Cluster::default() });
@@ -167,8 +169,7 @@ macro_rules! fake {
                 _: Request<v1::ListNodesRequest>,
             ) -> Result<Response<v1::ListNodesResponse>, Status> {
                 let mut node = testing::manager("m1");
-                node.description.container_level = self.level.ok_or_else(|| Status::unimplemented(""))?;
-                node.description.engine_version = "0.1.0".into();
+                node.description.version = self.version.ok_or_else(|| Status::unimplemented(""))?;
                 let nodes = vec![v1::NodeEntry { node: Some((&node).into()), ..v1::NodeEntry::default() }];
                 Ok(Response::new(v1::ListNodesResponse { nodes }))
             }
@@ -396,13 +397,25 @@ async fn managers_are_demoted_one_after_the_other_though_the_first_was_asked() {
 }
 
 #[tokio::test]
-async fn a_revocation_that_the_first_release_would_ignore_is_refused() {
-    for (level, is_sent) in [(0, false), (1, true)] {
-        let fake = Fake { level: Some(level), ..Fake::default() };
-        let (outcomes, fake) = run_all(fake, &["admin-cert --revoke eve"]).await;
-        let refusal = outcomes[0].as_ref().err().map(ToString::to_string);
-        assert_eq!(refusal.is_some_and(|why| why.contains("m1 runs 80a0fc7")), !is_sent, "{outcomes:?}");
-        assert_eq!(fake.settings.lock().unwrap().len(), usize::from(is_sent));
+async fn nothing_is_sent_that_an_older_leader_would_drop() {
+    let new_field =
+        "ClusterSpec.published_ports_chosen needs swarmd 0.7.0 on all nodes: upgrade or remove m1";
+    for (version, line, refusal) in [
+        (Version::PREVIOUS, "admin-cert --revoke eve", ""),
+        (Version::PREVIOUS, "update --task-history-limit 3", ""),
+        (Version::PREVIOUS, "update --published-ports firewall", new_field),
+        (Version::CURRENT, "update --published-ports firewall", ""),
+        (
+            Version::PREVIOUS,
+            "admin-cert eve --role operator -o eve.pem",
+            "an operator without host access needs",
+        ),
+        (Version(6), "admin-cert --revoke eve", "a manager runs a swarmd older than 0.6.0"),
+    ] {
+        let (outcomes, fake) = run_all(Fake { version: Some(version), ..Fake::default() }, &[line]).await;
+        let why = outcomes[0].as_ref().err().map_or_default(ToString::to_string);
+        assert!(why.starts_with(refusal) && why.is_empty() == refusal.is_empty(), "{line}: {why}");
+        assert_eq!(fake.settings.lock().unwrap().len(), usize::from(refusal.is_empty()), "{line}");
     }
 }
 

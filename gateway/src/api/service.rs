@@ -102,9 +102,8 @@ pub(crate) async fn create(daemon: &Daemon, call: &mut Call) -> Outcome<Reply> {
     own_warnings.extend(super::registry::keep_login(daemon, call, &spec.task.container.image).await?);
     own_warnings.extend(Box::pin(service_image::resolve(daemon, &mut spec, "", Change::Release)).await);
     let request = v1::CreateServiceRequest { spec: Some((&spec).into()) };
-    let (metadata, created, _) = daemon.control().create_service(request).await?.into_parts();
-    let warnings = created.warnings.into_iter().chain(own_warnings);
-    let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
+    let created = daemon.control().create_service(request).await?.into_inner();
+    let warnings = [created.warnings, own_warnings].concat();
     Ok(reply::created(&json!({"ID": created.service_id, "Warnings": warnings})))
 }
 
@@ -149,14 +148,9 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         rollback,
         rollback_to: 0,
     };
-    let (metadata, updated, _) = daemon.control().update_service(request).await?.into_parts();
-    let warnings = updated.warnings.into_iter().chain(own_warnings);
-    let warnings: Vec<String> = warnings.chain(level_warning(&metadata)).collect();
+    let updated = daemon.control().update_service(request).await?.into_inner();
+    let warnings = [updated.warnings, own_warnings].concat();
     Ok(reply::json(&json!({"Warnings": warnings})))
-}
-
-fn level_warning(metadata: &tonic::metadata::MetadataMap) -> Option<String> {
-    metadata.get(swarm_proto::LEVEL_WARNING_METADATA)?.to_str().ok().map(str::to_owned)
 }
 
 pub(crate) async fn remove(daemon: &Daemon, id: &str) -> Outcome<Reply> {

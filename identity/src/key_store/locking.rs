@@ -128,18 +128,6 @@ impl KeyStore {
         Ok(data_key.0)
     }
 
-    /// Encrypts a manager's credentials with its data key, even without an unlock key. This protects no secret: it keeps
-    /// the releases without autolock from starting, because they cannot read the file. All later releases can.
-    ///
-    /// # Errors
-    /// If a file cannot be read or written.
-    pub fn exclude_releases_without_autolock(&self) -> Result<(), KeyStoreError> {
-        let file = read_private(&self.dir.join(CREDENTIALS))?;
-        let Some(pem) = file.filter(|file| !is_encrypted(file)) else { return Ok(()) };
-        let Some(data_key) = self.stored_data_key()? else { return Ok(()) };
-        self.replace(CREDENTIALS, &data_key.encrypt(CREDENTIALS, &pem).map_err(KeyStoreError::Random)?)
-    }
-
     /// Removes the data key of a node that is no longer a manager, and has removed its log.
     ///
     /// # Errors

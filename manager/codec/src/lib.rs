@@ -11,6 +11,7 @@ use swarm_types::id::ServiceId;
 use swarm_types::service::version::Author;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 /// Error: the bytes are not a transaction or a part of a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -232,10 +233,8 @@ pub struct SnapshotReader {
     specs: BTreeMap<(ServiceId, u64), Arc<TaskSpec>>,
     /// The audit log, if one of the chunks so far had it.
     pub audit: Option<v1::AuditChunk>,
-    /// Feature level that the chunks so far have stored.
-    pub level: u32,
-    /// Feature level that their settings need.
-    pub needed: u32,
+    /// Cluster version in the chunks so far.
+    pub version: Version,
 }
 
 impl SnapshotReader {
@@ -245,10 +244,9 @@ impl SnapshotReader {
     /// If the bytes are not a chunk.
     pub fn chunk(&mut self, bytes: &[u8]) -> Result<(u64, Timestamp, Vec<Object>), CodecError> {
         let chunk = v1::SnapshotChunk::decode(bytes)?;
-        self.level = self.level.max(chunk.level);
-        self.needed = self.needed.max(swarm_proto::level::needed::<v1::SnapshotChunk>(bytes));
+        self.version = self.version.max(Version(chunk.level));
         self.audit = chunk.audit.or(self.audit.take());
-        // The objects of the chunk with the level only keep out releases that cannot read it: see `write_view` in `manager/server`.
+        // In stored backups, the chunk with the version can have an empty object.
         let objects = chunk.objects.into_iter().filter(|_| chunk.level == 0).map(|o| self.object(o));
         Ok((chunk.version, Timestamp(chunk.newest_time_ms), objects.collect::<Result<_, _>>()?))
     }
@@ -342,5 +340,27 @@ mod tests {
         }
         let [Object::Task(a), Object::Task(b)] = &back[..] else { panic!("two tasks expected") };
         assert!(Arc::ptr_eq(&a.spec, &b.spec) && a.spec == spec);
+    }
+
+    #[test]
+    fn a_stored_backup_with_a_renamed_service_and_an_empty_object_opens() {
+        let mut stored = swarm_types::service::Service {
+            id: "s".into(),
+            spec: service("web").build(),
+            ..Default::default()
+        };
+        stored.spec.annotations.name += swarm_backup::NEWER_SERVICE_SUFFIX;
+        let first = SnapshotWriter::default().chunk(
+            1,
+            Timestamp(1),
+            &mut [Object::Service(Arc::new(stored))].into_iter(),
+        );
+        let last = v1::SnapshotChunk { objects: vec![v1::Object::default()], level: 4, ..Default::default() };
+        let mut reader = SnapshotReader::default();
+        let objects = [first, last.encode_to_vec()].map(|chunk| reader.chunk(&chunk).unwrap().2).concat();
+        assert!(
+            matches!(&objects[..], [Object::Service(one)] if one.spec.annotations.name == "web"),
+            "{objects:?}"
+        );
     }
 }

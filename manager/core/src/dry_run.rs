@@ -299,15 +299,14 @@ fn is_updating(service: &Service) -> bool {
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
 }
 
-/// Gives a node the features of this version, as its daemon reports them after an upgrade. Its containers keep running.
+/// Gives a node the version of this release, as its daemon reports them after an upgrade. Its containers keep running.
 ///
 /// # Errors
 /// Fails if there is no such node.
 pub fn upgrade_node(draft: &mut Draft, id: &NodeId) -> Result<(), Denied> {
     let missing = || Denied::NotFound { kind: "node", name: id.to_string() };
     let mut node = Node::clone(draft.node(id).ok_or_else(missing)?);
-    let level = &mut node.description.container_level;
-    *level = swarm_types::container::CONTAINER_LEVEL.max(*level);
+    node.description.version = node.description.version.max(swarm_types::version::Version::CURRENT);
     draft.put_node(node);
     Ok(())
 }

@@ -55,7 +55,7 @@ const RETRY_PARKED: Duration = Duration::from_secs(60);
 /// Function that creates a control loop from a view.
 pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
 
-/// Control loops of a pass, in order; sessions, addresses and statuses run before them.
+/// Control loops of a pass, in order; sessions, version, addresses and statuses run before them.
 pub const LOOPS: &[(&str, Restore)] = &[
     // First, so that the use of a volume or directory is recorded before another loop deletes the task.
     ("copies", |view| Box::new(Copies::restore(view))),
@@ -288,12 +288,8 @@ impl Leader {
     fn session(&mut self, view: &View, node: NodeId, input: SessionInput, effects: &mut Vec<Effect>) {
         match input {
             SessionInput::Registered { session, description, addr } => {
-                let level = (!description.engine_version.is_empty()).then_some(description.container_level);
                 let with = Registration { session, description: *description, addr };
                 if self.sessions.register(view, node, with, self.now) {
-                    if let Some(level) = level {
-                        self.assignments.set_level(node, level);
-                    }
                     effects.push(send_networks(self.networks.register(view, node, session)));
                     let kept_back = |task: &TaskId| self.networks.is_kept_back(task);
                     let (delivery, kept) = self.assignments.register(view, node, session, kept_back);
@@ -390,6 +386,9 @@ impl Leader {
         };
         let mut wake = run(parked, "sessions", &mut self.sessions, &mut plan, ids, now);
         note("sessions", &plan);
+        // After the sessions, so that it sees the nodes which have just returned.
+        guard(parked, "version", || crate::version::plan(&mut plan));
+        note("version", &plan);
         // Needs no timer of its own: the sessions cause a pass in each heartbeat period.
         guard(parked, "addresses", || address::holder::plan(&mut plan, &|id| self.sessions.liveness(id)));
         note("addresses", &plan);
@@ -530,3 +529,5 @@ mod forecasts;
 mod networks;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upgrade_tests;

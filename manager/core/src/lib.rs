@@ -31,6 +31,7 @@ pub mod monitoring;
 
 pub mod image;
 pub mod node;
+pub mod version;
 
 pub mod leader;
 

@@ -49,6 +49,7 @@ pub enum Reason {
     OnRollback,
     NameClosed,
     LoginsEnded,
+    NodesUpgraded,
     // Stacks.
     DeployJudged,
     DeploySucceeded,
@@ -128,6 +129,7 @@ impl Reason {
             Reason::WriterStopped => "the earlier writer of its data has stopped",
             Reason::OnRollback => "post-rollback step",
             Reason::NameClosed => "Traefik did not serve a domain publicly",
+            Reason::NodesUpgraded => "all nodes run the new release",
             Reason::LoginsEnded => "the web interface was renamed or disabled",
             Reason::RunBegun => "its run has started",
             Reason::RunStopped => "its run was replaced or timed out",

@@ -112,7 +112,7 @@ pub(crate) fn write<W: Write>(
         authority: certificate::rotation::digest(cluster),
     };
     let mut content = swarm_backup::create(out, &about, &key)?;
-    write_view(view, audit, None, &mut content)?;
+    write_view(view, audit, &mut content)?;
     content.finish()
 }
 

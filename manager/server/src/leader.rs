@@ -503,6 +503,7 @@ fn close_words(reason: CloseReason) -> &'static str {
         CloseReason::Replaced => "the node has registered again",
         CloseReason::NodeRemoved => "the node was removed from the cluster",
         CloseReason::UnknownSession => "there is no such session: register again",
+        CloseReason::TooOld => "the node is below the cluster version",
         CloseReason::Silent => "the node's heartbeat timed out: register again",
     }
 }
@@ -519,6 +520,9 @@ fn diary(proposal: &Proposal) {
             }
             (Key::Node(node), Reason::NodeLeft) => tracing::info!(node.id = %node, "node has left"),
             (Key::Node(node), Reason::NodeShutDown) => tracing::info!(node.id = %node, "node was shut down"),
+            (Key::Cluster, Reason::NodesUpgraded) => {
+                tracing::info!(reason = %reason, "cluster version raised")
+            }
             (Key::Service(_), _) => tracing::info!(object = %key, reason = %reason, "service state changed"),
             _ => tracing::debug!(object = %key, reason = %reason, "decided"),
         }

@@ -14,7 +14,6 @@ pub mod control_api;
 mod domain;
 pub mod image;
 pub mod leader;
-mod level;
 pub mod manager;
 pub mod monitoring;
 pub mod node;

@@ -269,8 +269,8 @@ impl Manager {
             .layer(GateLayer(Observe(shared.metrics.clone())))
             .layer(GateLayer(Authorize { members: membership }))
             .layer(GateLayer(Identify(shared.clone())))
+            .layer(GateLayer(crate::call::version::CheckVersion(shared.clone())))
             .layer(GateLayer(Forward { leadership }))
-            .layer(GateLayer(crate::call::level_warning::WarnOfLevel))
             .layer(GateLayer(crate::call::user_rights::Confine { members: self.members() }))
             .map_response(crate::node::session_body::insert)
             .service(routes);

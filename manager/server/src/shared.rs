@@ -18,6 +18,7 @@ use swarm_types::alert::AlertKey;
 use swarm_types::id::{ClusterId, IdSource, NodeId, Seed, SessionId};
 use swarm_types::node::Role;
 use swarm_types::time::{Clock, Timestamp};
+use swarm_types::version::{self, Version};
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -102,11 +103,8 @@ impl Shared {
         self.pace.lock().expect("no code panics while it reads the time").begin();
     }
 
-    /// Records the clock of the manager `node` (raft id `raft_id`); 0 from a manager that is too old to send it.
+    /// Records the clock of the manager `node` (raft id `raft_id`).
     pub(crate) fn observe_clock(&self, node: NodeId, raft_id: u64, clock_ms: u64) {
-        if clock_ms == 0 {
-            return;
-        }
         let mut pace = self.pace.lock().expect("no code panics while it reads the time");
         if let Some(ahead) = pace.observe(raft_id, Timestamp(clock_ms), self.clock.now()) {
             let (off, way) = (ahead.unsigned_abs() / 1000, if ahead > 0 { "ahead of" } else { "behind" });
@@ -146,27 +144,13 @@ impl Shared {
                     continue;
                 }
             }
-            let answer = decided.map_err(|e| {
-                status::denied(&crate::level::with_demotions(draft.base(), self.state.level(), e))
-            })?;
+            let answer = decided.map_err(|e| status::denied(&e))?;
             crate::call::user_rights::check_changes(&mut draft)?;
             if draft.is_empty() {
                 return Ok(answer);
             }
-            let level = self.state.level();
-            crate::level::check_changes(&draft, level).map_err(|e| status::denied(&e))?;
-            let is_expected = crate::level::is_expected(&draft);
-            let entry = author::entry(draft);
-            let needed = swarm_proto::level::needed::<swarm_proto::v1::Transaction>(&entry);
-            match self.propose(entry).await {
-                Ok(Ok(())) => {
-                    // A concurrent command may have raised the level instead, and an older manager may hold it back.
-                    let reached = needed.min(self.state.level());
-                    if reached > level && !is_expected {
-                        crate::call::level_warning::record(reached);
-                    }
-                    return Ok(answer);
-                }
+            match self.propose(author::entry(draft)).await {
+                Ok(Ok(())) => return Ok(answer),
                 Ok(Err(Rejected::Refused(why))) => last = refused_every_time(&why),
                 Ok(Err(e @ Rejected::Unreadable(_))) => return Err(Status::internal(e.to_string())),
                 // The leader transfers leadership, or has too many proposals under way: nothing was written.
@@ -206,12 +190,11 @@ impl Shared {
         self.raft.read_barrier().await.map(|_| ()).map_err(|e| status::read(&e))
     }
 
-    /// Refuses a manager below the feature level of the cluster. `reported` is the level in its request.
-    pub(crate) fn check_level(&self, node: &NodeId, reported: u32) -> Result<(), Status> {
-        match self.state.level() {
-            needed if reported >= needed => Ok(()),
-            needed => crate::level::check_peer(&self.state.view(), needed, node, reported),
-        }
+    /// Refuses a manager below the cluster version. `reported` is the version in its request.
+    pub(crate) fn check_version(&self, node: &NodeId, reported: u32) -> Result<(), Status> {
+        let (reported, needed) = (Version(reported), self.state.version());
+        let refusal = || version::too_old(&self.state.view().node_name(node), &reported, needed);
+        (reported >= needed).ok_or_else(|| Status::failed_precondition(refusal()))
     }
 
     /// Returns `host:port` of the leader, if there is one.

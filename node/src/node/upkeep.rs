@@ -104,7 +104,7 @@ impl Node {
         let mut agent = Some(active.agent.status());
         let mut raft = active.manager.as_ref().map(|m| m.manager.raft().watch());
         let mut unlock_key = active.manager.as_ref().map(|m| m.manager.unlock_key());
-        let level = active.manager.as_ref().map(|m| m.manager.state().watch_level());
+        let version = active.manager.as_ref().map(|m| m.manager.state().watch_version());
         // An offer waits until the port for other nodes is open.
         let offers = Some(active.agent.layers().offers());
         // A cloned receiver counts the present value as unseen, and would report it as a change again and again.
@@ -117,7 +117,7 @@ impl Node {
                 () = changed(offers) => {}
                 () = changed(raft) => {}
                 () = changed(unlock_key) => {}
-                () = changed(level) => {}
+                () = changed(version) => {}
             }
         })
     }
@@ -186,7 +186,7 @@ impl Node {
             tracing::error!(error = why, "manager's raft log failed: restarting the manager");
             active.restart_manager(&self.machine).await?;
         }
-        active.follow_level(&self.machine)?;
+        active.follow_version(&self.machine)?;
         encrypted?;
         renewed?;
         self.machine.manager_calls.set_trouble(None);

@@ -10,6 +10,7 @@ use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, U
 use swarm_types::id::NodeId;
 use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 use swarm_types::volume::backup::BackupTarget;
 use swarm_types::web::WebAccess;
 
@@ -79,7 +80,8 @@ impl From<&ClusterSpec> for v1::ClusterSpec {
             trusted_proxy_sends: super::trusted_proxy::sends(&s.trusted_proxies),
             force_rotate: s.force_rotate,
             autolock: Some(s.autolock),
-            sender_level: crate::level::CURRENT,
+            sender_level: Version::CURRENT.0,
+            // Without these, a 0.6.0 leader restores settings that the user has removed.
             knows_level_5: true,
             knows_level_6: true,
             knows_level_7: true,
@@ -161,7 +163,7 @@ impl From<&Cluster> for v1::Cluster {
             next_root: c.next_root.as_ref().map(Into::into),
             alerts: (c.alerts != Alerts::default()).then(|| (&c.alerts).into()),
             backup_target: (c.backup_target != BackupTarget::default()).then(|| (&c.backup_target).into()),
-            founder_level: c.founder_level,
+            cluster_version: c.version.0,
             directories: c.directories.iter().map(|(path, one)| (path.clone(), one.into())).collect(),
             rebalancing: (c.rebalancing != Rebalancing::default()).then(|| (&c.rebalancing).into()),
             addresses: super::floating::write(&c.addresses),
@@ -260,7 +262,10 @@ impl v1::Cluster {
     /// Returns the cluster without private keys and tokens, for responses.
     pub fn public(cluster: &Cluster) -> Self {
         let next = cluster.next_root.as_ref();
+        // A client sends back the spec that it has read, and has not chosen a mode by that.
+        let spec = v1::ClusterSpec { published_ports_chosen: None, ..(&cluster.spec).into() };
         v1::Cluster {
+            spec: Some(spec),
             next_root: next.map(|next| v1::NextRoot { key_pem: String::new(), ..next.into() }),
             acme: None,
             certificates: BTreeMap::new(),
@@ -316,7 +321,7 @@ impl TryFrom<v1::Cluster> for Cluster {
             next_root: c.next_root.map(TryInto::try_into).transpose()?,
             alerts: c.alerts.unwrap_or_default().into(),
             backup_target: c.backup_target.unwrap_or_default().into(),
-            founder_level: c.founder_level,
+            version: Version(c.cluster_version),
             directories: c.directories.into_iter().map(|(path, one)| (path, one.into())).collect(),
             rebalancing: c.rebalancing.unwrap_or_default().try_into()?,
             addresses: super::floating::read(c.addresses, "addresses")?,

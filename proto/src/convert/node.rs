@@ -6,6 +6,7 @@ use swarm_types::node::{
     Availability, ManagerMembership, Node, NodeDescription, NodeReason, NodeSpec, NodeState, NodeStatus, Role,
 };
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 use super::network::{addrs, short, texts};
 use super::standalone::{from_places, places};
@@ -89,7 +90,7 @@ impl From<&NodeDescription> for v1::NodeDescription {
             engine_labels: d.engine_labels.clone(),
             missing_controllers: d.missing_controllers.clone(),
             network: Some((&d.network).into()),
-            container_level: d.container_level,
+            container_level: d.version.0,
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
             disk_error: d.disk_error.clone(),
@@ -113,7 +114,7 @@ impl TryFrom<v1::NodeDescription> for NodeDescription {
             engine_build: d.engine_build,
             engine_labels: d.engine_labels,
             missing_controllers: d.missing_controllers,
-            container_level: d.container_level,
+            version: Version(d.container_level),
             allows_host_access: d.allows_host_access,
             is_shutting_down: d.is_shutting_down,
             disk_error: d.disk_error,

@@ -14,6 +14,7 @@ use swarm_types::service::{
 };
 use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 use super::{Malformed, id, nested, required};
 use crate::v1;
@@ -45,7 +46,7 @@ impl From<&ServiceSpec> for v1::ServiceSpec {
             certificates: s.certificates.clone(),
             knows_domains: true,
             knows_node_bridge: true,
-            sender_level: crate::level::CURRENT,
+            sender_level: Version::CURRENT.0,
             knows_level_5: true,
         }
     }
@@ -81,18 +82,29 @@ impl TryFrom<v1::ServiceSpec> for ServiceSpec {
     }
 }
 
+impl v1::Service {
+    /// Gives the restricted ports of a service in a response their numbers also in `target` and `published`. Nodes and
+    /// managers must not get this form.
+    pub fn show_ports(&mut self) {
+        let specs = self.spec.iter_mut().chain(&mut self.previous_spec);
+        let wanted = specs.flat_map(|spec| &mut spec.endpoint).flat_map(|endpoint| &mut endpoint.ports);
+        let given = self.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);
+        for port in wanted.chain(given).filter(|port| port.restricted_target != 0) {
+            (port.target, port.published) = (port.restricted_target, port.restricted_published);
+        }
+    }
+}
+
 impl From<&Domain> for v1::Domain {
     fn from(d: &Domain) -> Self {
-        let (all_rules, user_header) = match d.rules.has_newer_options() {
-            true => (d.rules.to_string(), String::new()),
-            false => (String::new(), d.rules.user_header.clone()),
-        };
+        let mut rules = d.rules.clone();
+        let user_header = std::mem::take(&mut rules.user_header);
         v1::Domain {
             name: d.name.clone(),
             path: d.path.clone(),
             port: d.port.into(),
-            rules: d.rules.for_released().to_string(),
-            all_rules,
+            rules: rules.to_string(),
+            all_rules: String::new(),
             from_label: d.is_from_label,
             user_header,
             ends_within_word: d.ends_within_word,
@@ -104,6 +116,7 @@ impl TryFrom<v1::Domain> for Domain {
     type Error = Malformed;
     fn try_from(d: v1::Domain) -> Result<Self, Malformed> {
         let port = u16::try_from(d.port).map_err(|e| Malformed::new("domains.port", e))?;
+        // Stored domains can have `all_rules`, and then `rules` that reject everyone.
         let text = if d.all_rules.is_empty() { &d.rules } else { &d.all_rules };
         let mut rules = text.parse::<Rules>().map_err(|e| Malformed::new("domains.rules", e))?;
         if !d.user_header.is_empty() {

@@ -248,3 +248,15 @@ fn a_cluster_of_a_release_keeps_its_ports_open() {
     assert_eq!(with("strict").unwrap().published_ports.as_str(), "strict");
     assert_eq!(with("closed").unwrap_err().field, "published_ports");
 }
+
+#[test]
+fn stored_domains_with_their_rules_in_other_fields_keep_them() {
+    use swarm_types::domain::Domain;
+
+    let closed = ",user=closed:{SHA}upgrade-this-node";
+    let stored =
+        v1::Domain { rules: closed.into(), all_rules: ",from=10.0.0.0/8".into(), ..Default::default() };
+    let read = Domain::try_from(stored).unwrap();
+    assert_eq!(read.rules.to_string(), ",from=10.0.0.0/8");
+    assert_eq!(v1::Domain::from(&read).rules, ",from=10.0.0.0/8");
+}

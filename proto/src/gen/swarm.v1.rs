@@ -23,7 +23,7 @@ pub struct ServiceSpec {
     /// Schedule of a job. If absent, a job runs once after each change of `task`.
     #[prost(message, optional, tag = "210")]
     pub schedule: ::core::option::Option<JobSchedule>,
-    /// Read if `sender_level` is 0: the client knows the settings of 0.2.0. If false, an update preserves them.
+    /// Read only by managers of 0.6.0, like all `knows_` fields. Send them back unchanged.
     #[prost(bool, tag = "211")]
     pub knows_schedule: bool,
     /// Required. Policy for rolling updates.
@@ -38,7 +38,7 @@ pub struct ServiceSpec {
     /// Step that must succeed before a new `task` takes effect.
     #[prost(message, optional, tag = "215")]
     pub pre_deploy: ::core::option::Option<PreDeploy>,
-    /// Read only by old managers. If false, an update keeps the stored `pre_deploy`.
+    /// As `knows_schedule`.
     #[prost(bool, tag = "216")]
     pub knows_pre_deploy: bool,
     /// Services that must be ready before tasks of this one start or are updated.
@@ -56,19 +56,18 @@ pub struct ServiceSpec {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Like `knows_schedule`, for `domains`, `certificates` and the other settings of level 2.
+    /// As `knows_schedule`.
     #[prost(bool, tag = "31")]
     pub knows_domains: bool,
-    /// Read only by old managers. If false, an update keeps the stored `task.node_bridge`.
+    /// As `knows_schedule`.
     #[prost(bool, tag = "32")]
     pub knows_node_bridge: bool,
-    /// Feature level of the client. An update preserves stored settings of higher levels. 0 stands for release 0.2.0 or
-    /// earlier. Managers set this field and the `knows_` fields in responses. Send them back unchanged, unless your library
-    /// drops unknown fields: then use the level of your .proto files.
+    /// Cluster version of the client's .proto files: 7 for 0.6.0, and one more for each release. An update is refused if it is
+    /// below 7, or if the stored spec has a newer setting. Managers set it in responses. Send it back unchanged, unless your
+    /// library drops unknown fields: then use that of your files. It may be 0 in a new service.
     #[prost(uint32, tag = "420")]
     pub sender_level: u32,
-    /// If false, `sender_level` counts as at most 4. A 0.3.0 client may send back the level that it has read without the
-    /// newer fields.
+    /// As `knows_schedule`.
     #[prost(bool, tag = "642")]
     pub knows_level_5: bool,
     /// Required. The kind of mode cannot be changed.
@@ -191,15 +190,14 @@ pub struct Domain {
     /// Set by managers if the domain comes from Traefik labels.
     #[prost(bool, tag = "41")]
     pub from_label: bool,
-    /// Request header in which tasks receive the user's name. For nodes that do not know this field, `rules` also removes
-    /// the header from requests.
+    /// Request header in which tasks receive the user's name.
     #[prost(string, tag = "42")]
     pub user_header: ::prost::alloc::string::String,
-    /// Matches `path` and stripped paths as plain prefixes, so `/api` matches `/apiv2`. Otherwise, and on nodes that do not
-    /// know this field, only whole path segments match.
+    /// Matches `path` and stripped paths as plain prefixes, so `/api` matches `/apiv2`. Otherwise only whole path
+    /// segments match.
     #[prost(bool, tag = "43")]
     pub ends_within_word: bool,
-    /// If set, it overrides `rules`. It is used for options that 0.1.0 lacks; `rules` then rejects all clients.
+    /// If set, it overrides `rules`. Only managers of 0.6.0 set it.
     #[prost(string, tag = "175")]
     pub all_rules: ::prost::alloc::string::String,
 }
@@ -1074,7 +1072,7 @@ pub struct VolumeBackupPolicy {
     /// With the method `dump`: the shell command that writes the dump in the container.
     #[prost(string, tag = "4")]
     pub dump: ::prost::alloc::string::String,
-    /// In lists of volumes, it overrides `schedule` if 0.1.0 clients cannot parse the schedule.
+    /// Stands for an empty `schedule`. Only managers of 0.6.0 set it, in lists of volumes.
     #[prost(string, tag = "420")]
     pub extended_schedule: ::prost::alloc::string::String,
 }
@@ -1420,13 +1418,13 @@ pub struct NodeSpec {
     #[prost(enumeration = "Availability", tag = "3")]
     pub availability: i32,
 }
-/// The feature level of a cluster.
+/// The version of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterLevel {
-    /// Lowest level that a manager must have.
+    /// Cluster version: 7 for 0.6.0, and one more for each release. Requests with newer fields, and older nodes, are refused.
     #[prost(uint32, tag = "1")]
     pub level: u32,
-    /// Managers with an earlier release than the responding one. They keep the level from rising.
+    /// Managers with an earlier release than the responding one. They keep the version from rising.
     #[prost(message, repeated, tag = "2")]
     pub older_managers: ::prost::alloc::vec::Vec<OlderManager>,
 }
@@ -1473,6 +1471,7 @@ pub struct ClusterSpec {
     pub published_ports: ::prost::alloc::string::String,
     /// True if a user has set that mode, as any update that changes it does. It then applies to adopted ports too, and nodes do not
     /// report ports that are open against a default-deny policy. If absent, it is unchanged in an update, and otherwise true for `strict`.
+    /// Responses do not have it.
     #[prost(bool, optional, tag = "1630")]
     pub published_ports_chosen: ::core::option::Option<bool>,
     /// Lifetime of the tunnel keys, at least 1 second. Default: 12 hours.
@@ -1520,13 +1519,13 @@ pub struct ClusterSpec {
     /// an empty name.
     #[prost(message, optional, tag = "1130")]
     pub log_driver: ::core::option::Option<LogDriver>,
-    /// If false, `sender_level` counts as at most 5.
+    /// As in ServiceSpec.
     #[prost(bool, tag = "1131")]
     pub knows_level_6: bool,
     /// What was adopted from Docker Swarm. In an update, it is unchanged if absent, and removed if it has no stack and no port.
     #[prost(message, optional, tag = "1390")]
     pub adoption: ::core::option::Option<Adoption>,
-    /// If false, `sender_level` counts as at most 6.
+    /// As in ServiceSpec.
     #[prost(bool, tag = "1391")]
     pub knows_level_7: bool,
     /// As in ServiceSpec.
@@ -1756,7 +1755,7 @@ pub struct Service {
     /// True if the previous spec was reverted before it had worked. No rollback returns to it.
     #[prost(bool, tag = "454")]
     pub is_previous_unproven: bool,
-    /// Absent if a manager before 0.5.0 wrote the service.
+    /// Absent until a leader has derived it for a service that was stored without it.
     #[prost(message, optional, tag = "1050")]
     pub release: ::core::option::Option<Release>,
     /// Highest number of a stack deploy that changed the service, even if it was rolled back. 0 if there is none, or it is
@@ -2731,7 +2730,7 @@ pub struct NodeDescription {
     pub missing_controllers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "7")]
     pub network: ::core::option::Option<NetworkDescription>,
-    /// Feature level of the node.
+    /// Highest cluster version that the node's swarmd has.
     #[prost(uint32, tag = "8")]
     pub container_level: u32,
     /// True if the node accepts tasks with access to the host, such as privileged ones.
@@ -3126,9 +3125,9 @@ pub struct Cluster {
     pub meta: ::core::option::Option<Meta>,
     #[prost(message, optional, tag = "3")]
     pub spec: ::core::option::Option<ClusterSpec>,
-    /// Feature level of the release that created the cluster. 0 for releases before 0.6.0.
+    /// Cluster version as stored, which may be below the one that applies. Use `GetClusterResponse.level`.
     #[prost(uint32, tag = "1400")]
-    pub founder_level: u32,
+    pub cluster_version: u32,
     /// Root certificate of the cluster.
     #[prost(string, tag = "4")]
     pub root_cert_pem: ::prost::alloc::string::String,
@@ -4218,7 +4217,7 @@ pub struct InfoResponse {
     /// Commit from which the daemon was built. Empty if unknown.
     #[prost(string, tag = "26")]
     pub build: ::prost::alloc::string::String,
-    /// Feature level. Absent on workers, and before 0.3.0.
+    /// Cluster version. Absent on workers.
     #[prost(message, optional, tag = "420")]
     pub level: ::core::option::Option<ClusterLevel>,
     /// True if the node was removed from its cluster. Before 0.6.0, only `error` says so.
@@ -6005,7 +6004,7 @@ pub struct GetClusterResponse {
     /// True if `cluster.admin_certificates` is maintained. False if the leader is too old for that.
     #[prost(bool, tag = "140")]
     pub lists_admin_certificates: bool,
-    /// Feature level. Absent from managers before 0.3.0.
+    /// Cluster version.
     #[prost(message, optional, tag = "420")]
     pub level: ::core::option::Option<ClusterLevel>,
 }
@@ -25103,7 +25102,7 @@ pub struct JoinClusterRequest {
     pub availability: i32,
     #[prost(string, tag = "4")]
     pub hostname: ::prost::alloc::string::String,
-    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    /// Highest cluster version that the sender has.
     #[prost(uint32, tag = "420")]
     pub level: u32,
     /// Volumes of tasks from an earlier membership, in this cluster or another one.
@@ -25797,7 +25796,7 @@ pub struct StepRequest {
     /// most others goes by theirs.
     #[prost(uint64, tag = "4")]
     pub clock_ms: u64,
-    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    /// Highest cluster version that the sender has.
     #[prost(uint32, tag = "420")]
     pub level: u32,
     /// Absent: the sender has a leader, or runs release 0.2.0 or earlier.
@@ -25845,7 +25844,7 @@ pub struct SnapshotHeader {
     /// The consensus message that goes with the bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub message: ::prost::bytes::Bytes,
-    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    /// Highest cluster version that the sender has.
     #[prost(uint32, tag = "420")]
     pub level: u32,
 }
@@ -25861,7 +25860,7 @@ pub struct JoinGroupRequest {
     /// Not 0: it is a member already and its address may have changed.
     #[prost(uint64, tag = "3")]
     pub raft_id: u64,
-    /// Feature level of the sender. 0: release 0.2.0 or earlier.
+    /// Highest cluster version that the sender has.
     #[prost(uint32, tag = "420")]
     pub level: u32,
 }
@@ -28291,7 +28290,7 @@ pub struct SnapshotChunk {
     /// In the last chunk; snapshots of released managers have none.
     #[prost(message, optional, tag = "195")]
     pub audit: ::core::option::Option<AuditChunk>,
-    /// In the last chunk: the feature level of the cluster. 0 from releases before 0.3.0.
+    /// In the last chunk: the cluster version. It is 0 in the oldest snapshots.
     #[prost(uint32, tag = "420")]
     pub level: u32,
 }

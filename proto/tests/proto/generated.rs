@@ -17,9 +17,9 @@ fn generated_code_is_up_to_date() {
         .compile_fds(descriptors)
         .expect("code is generated");
     let made = std::fs::read_to_string(out.path().join("swarm.v1.rs")).expect("generated file");
-    let layout = crate::layout::stored(&crate::layout::read(&root.join("proto")));
-    let layout: String = layout.iter().map(|field| format!("{field}\n")).collect();
-    for (name, made) in [("swarm.v1.rs", made), ("stored.txt", layout)] {
+    let stamps = std::fs::read_to_string(root.join("src/gen/stamps.txt")).expect("the stamps so far");
+    let stamps = crate::stamps::generate(&root.join("proto"), &crate::stamps::previous(), &stamps);
+    for (name, made) in [("swarm.v1.rs", made), ("stamps.txt", stamps)] {
         let kept = root.join("src/gen").join(name);
         if std::env::var_os("UPDATE_GENERATED").is_some() {
             std::fs::write(&kept, &made).expect("write generated code");

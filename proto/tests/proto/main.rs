@@ -1,8 +1,7 @@
-//! Tests of the `.proto` files: the generated code, the releases and the feature levels.
+//! Tests of the `.proto` files: the generated code, the stamps and the previous release.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod generated;
-mod layout;
-mod levels;
 mod released;
+mod stamps;

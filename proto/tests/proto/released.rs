@@ -1,18 +1,15 @@
-//! The current `.proto` files keep the meaning of each message and stored record of the releases, and only add to them.
+//! The current `.proto` files keep the meaning of each message and stored record of the previous release, and only add to them.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
-use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
+use prost_types::{DescriptorProto, EnumDescriptorProto};
 
 /// Names and meanings on which the encoding depends: `Message.number`, `Enum.number`, `Service/Method`.
 type Schema = BTreeMap<String, String>;
 
 fn schema(folder: &Path) -> Schema {
-    let entries = fs::read_dir(folder).expect("a folder of .proto files").map(|entry| entry.expect("a file"));
-    let files: Vec<_> = entries.map(|entry| entry.file_name()).collect();
-    let all: FileDescriptorSet = protox::compile(files, [folder]).expect("the .proto files compile");
+    let all = crate::stamps::compile(folder);
     let mut schema = Schema::new();
     for file in all.file {
         let package = format!(".{}", file.package());
@@ -50,21 +47,14 @@ fn add_enum(schema: &mut Schema, parent: &str, choice: &EnumDescriptorProto) {
 }
 
 #[test]
-fn what_releases_say_means_the_same() {
-    let root = std::env::current_dir().expect("the directory of the package");
-    let now = schema(&root.join("proto"));
+fn what_the_previous_release_says_means_the_same() {
+    let (now, then) = (schema(Path::new("proto")), schema(&crate::stamps::previous()));
+    assert!(then.len() > 400, "{} fields", then.len());
     let mut changed = Vec::new();
-    let releases = fs::read_dir(root.join("../tests/releases")).expect("the folder of releases");
-    let folders =
-        releases.map(|entry| entry.expect("a release").path().join("proto")).filter(|path| path.is_dir());
-    for folder in folders {
-        let then = schema(&folder);
-        assert!(then.len() > 400, "{}: {} fields", folder.display(), then.len());
-        for (key, then) in then {
-            match now.get(&key) {
-                Some(now) if *now == then => {}
-                now => changed.push(format!("{key} was {then}, is {now:?}")),
-            }
+    for (key, then) in then {
+        match now.get(&key) {
+            Some(now) if *now == then => {}
+            now => changed.push(format!("{key} was {then}, is {now:?}")),
         }
     }
     assert!(changed.is_empty(), "give what is new a new number, and leave the old:\n{}", changed.join("\n"));

@@ -35,6 +35,7 @@ pub mod stopped_before_forgotten;
 pub mod task_keeps_its_node;
 pub mod told_the_truth;
 pub mod trial_comes_first;
+pub mod version_follows_nodes;
 pub mod watch;
 pub mod working_tasks_stay;
 

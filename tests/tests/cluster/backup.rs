@@ -14,7 +14,7 @@ use v1::restore_request::Message;
 use crate::rights::{connect, user};
 
 /// Returns the keys and a backup of the cluster, from the manager behind `control`.
-async fn backup(mut control: Control) -> (Vec<String>, Vec<u8>) {
+pub(crate) async fn backup(mut control: Control) -> (Vec<String>, Vec<u8>) {
     let request = v1::GetBackupKeysRequest { rotate: false, shown: true };
     let keys = control.get_backup_keys(request).await.unwrap().into_inner().keys;
     let mut pieces = control.create_backup(v1::CreateBackupRequest {}).await.unwrap().into_inner();
@@ -26,7 +26,7 @@ async fn backup(mut control: Control) -> (Vec<String>, Vec<u8>) {
 }
 
 /// Restores a backup on a host of the cluster that belongs to none.
-async fn restore(
+pub(crate) async fn restore(
     cluster: &Cluster,
     host: &str,
     keys: &[String],

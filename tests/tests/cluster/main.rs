@@ -9,7 +9,6 @@ mod backup;
 mod certificates;
 mod docker_api;
 mod dry_run;
-mod feature_level;
 mod intruders;
 mod layers;
 mod metrics;

@@ -1,5 +1,7 @@
 //! Data stored by released programs opens completely with the current ones: see `docs/compatibility.md`.
 
+mod upgrade;
+
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io::Read;
@@ -28,6 +30,7 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 use swarm_types::volume::Volume;
 use swarm_worker_agent::journal::Journal;
 use swarm_worker_executor::Executor;
@@ -205,7 +208,7 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         spec.slow_follower_entries.get_or_insert(defaults::SLOW_FOLLOWER_ENTRIES);
         spec.autolock.get_or_insert(false);
         (spec.sender_level, spec.knows_level_5, spec.knows_level_6, spec.knows_level_7) =
-            (swarm_proto::level::CURRENT, true, true, true);
+            (Version::CURRENT.0, true, true, true);
         if spec.published_ports.is_empty() {
             spec.published_ports = "open".into();
         }
@@ -231,10 +234,10 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
         let then: v1::ListServicesResponse = recorded.answer("ListServices");
         let mut then: Vec<v1::Service> =
             then.services.into_iter().filter_map(|entry| entry.service).collect();
-        then.iter_mut().for_each(swarm_proto::level::released_clients::show_ports);
+        then.iter_mut().for_each(v1::Service::show_ports);
         let as_then = |service: &Service| {
             let mut service: v1::Service = service.into();
-            swarm_proto::level::released_clients::show_ports(&mut service);
+            service.show_ports();
             let then = then.iter().find(|then| then.id == service.id).unwrap();
             // These fields describe the sender of a spec, not the service.
             let sender = then.spec.as_ref().unwrap();
@@ -315,23 +318,50 @@ async fn have_containers(host: &Host, tasks: &BTreeMap<String, Task>) {
     }
 }
 
+/// Returns the lock of the recorded addresses, and the hosts with their containers and without daemons.
+async fn stopped_cluster(recorded: &Recorded) -> (TcpListener, Cluster) {
+    let lock = eventually("the recorded addresses are free", || async {
+        TcpListener::bind(LOCK).map_err(|e| e.to_string())
+    })
+    .await;
+    let cluster = Cluster::found(recorded.0.path(), &[("m1", M1), ("w1", W1)], recorded.clock());
+    // The recorded cluster has a backup target, and the executors of this test have no volumes to write to it.
+    cluster.expect_log(&["cluster backup cannot be copied"]);
+    for host in &cluster.hosts {
+        have_containers(host, &recorded.running(&host.name)).await;
+    }
+    (lock, cluster)
+}
+
+#[test]
+fn the_backups_of_all_releases_hold_their_objects() {
+    let files = std::fs::read_dir("../backup/tests/releases").unwrap().map(|entry| entry.unwrap().path());
+    let backups = Vec::from_iter(files.filter(|path| path.extension().is_some_and(|end| end == "swb")));
+    assert!(backups.len() >= 6, "{backups:?}");
+    for path in backups {
+        let keys = swarm_backup::keys(&std::fs::read_to_string(path.with_extension("key")).unwrap()).unwrap();
+        let file = std::fs::read(&path).unwrap();
+        let (_, mut content) = swarm_backup::open(&file[..], &keys).unwrap();
+        let (state, mut machine) = ClusterState::new();
+        machine.restore(&mut content).unwrap();
+        let view = state.view();
+        let secret = view.data_by_name(swarm_types::data::DataKind::Secret, "hello").unwrap();
+        assert_eq!(&secret.spec.content.0[..], b"hello\n", "{path:?}");
+        assert!(
+            view.cluster().is_some() && view.nodes().next().is_some() && view.ingress_network().is_some()
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_cluster_goes_on_where_it_was() {
     for recorded in Recorded::all() {
-        let _lock = eventually("the recorded addresses are free", || async {
-            TcpListener::bind(LOCK).map_err(|e| e.to_string())
-        })
-        .await;
-        let mut cluster = Cluster::found(recorded.0.path(), &[("m1", M1), ("w1", W1)], recorded.clock());
-        // The recorded cluster has a backup target, and the executors of this test have no volumes to write to it.
-        cluster.expect_log(&["cluster backup cannot be copied"]);
-        for host in &cluster.hosts {
-            have_containers(host, &recorded.running(&host.name)).await;
-        }
+        let (_lock, mut cluster) = stopped_cluster(&recorded).await;
         cluster.host_mut("w1").start().await;
         networks_are_restored_without_a_manager(&cluster, &recorded).await;
         cluster.host_mut("m1").start().await;
         cluster.all_ready(2).await;
+        upgrade::until_version(&cluster, "m1", Version::CURRENT).await;
         no_task_was_touched(&cluster, &recorded).await;
         Box::pin(old_tokens_and_certificates_open_it(&mut cluster, &recorded)).await;
     }

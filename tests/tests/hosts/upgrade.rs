@@ -4,9 +4,7 @@
 mod accepted;
 mod cluster_update;
 mod data;
-mod every_setting;
 mod held;
-mod level;
 mod stacks;
 mod trial;
 mod values;

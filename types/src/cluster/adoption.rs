@@ -15,9 +15,6 @@ use crate::network::endpoint::{Port, Protocol};
 use crate::service::ServiceSpec;
 use crate::text;
 
-/// Level of the nodes that apply these settings.
-pub const LEVEL: u32 = 7;
-
 /// Stacks and ports that were adopted from Docker Swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Adoption {

@@ -1,12 +1,13 @@
 //! Upgrade of a cluster: the order of its nodes, and the conditions for going on to the next one.
 //!
 //! Workers come first and the leader last, so that leadership moves once at most. The upgrade stops at the first node
-//! or service that does not recover.
+//! or service that does not recover. A node that the cluster refuses cannot be ready before its upgrade, so it precedes all.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use super::version;
 use crate::id::NodeId;
 use crate::node::Role;
 
@@ -24,8 +25,23 @@ pub struct Member {
     pub role: Role,
     /// True for the leader of the managers.
     pub is_leader: bool,
-    /// True if the node sends heartbeats and, as a manager, is reachable for the others.
-    pub is_ready: bool,
+    /// Its part in the cluster now.
+    pub presence: Presence,
+    /// Version of swarmd that it has last reported; empty: none.
+    pub release: String,
+}
+
+/// Part of a [`Member`] in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// It sends heartbeats and, as a manager, is reachable for the others.
+    Ready,
+    /// It is not ready, and the cluster still counts on it.
+    Awaited,
+    /// It is a worker that is down.
+    Gone,
+    /// It is older than the cluster version.
+    Refused,
 }
 
 /// State of the cluster at one time.
@@ -95,8 +111,29 @@ impl fmt::Display for Trouble {
 /// Returns the nodes in the order in which they are upgraded, as of now: workers, managers, the leader.
 pub fn order<'a>(members: &'a [Member], remaining: &BTreeSet<NodeId>) -> Vec<&'a Member> {
     let mut order: Vec<&Member> = members.iter().filter(|member| remaining.contains(&member.id)).collect();
-    order.sort_by_key(|member| (member.is_leader, member.role, &member.name, member.id));
+    order.sort_by_key(|one| (one.presence != Presence::Refused, one.is_leader, one.role, &one.name, one.id));
     order
+}
+
+/// Checks that all nodes which take part, skipped ones included, can run beside nodes of the release `target`.
+///
+/// # Errors
+/// Fails with the release that they need first.
+pub fn check_path(members: &[Member], target: &str) -> Result<(), String> {
+    let counts = |one: &&Member| matches!(one.presence, Presence::Ready | Presence::Awaited);
+    let reported = members.iter().filter(counts).filter(|one| !one.release.is_empty());
+    let behind = Vec::from_iter(reported.filter_map(|one| Some((one, version::step(&one.release, target)?))));
+    let Some((oldest, step)) = behind.iter().min_by_key(|(one, _)| version::number(&one.release)) else {
+        return Ok(());
+    };
+    let (name, release) = (&oldest.name, &oldest.release);
+    Err(match (behind.len(), oldest.role) {
+        (1, Role::Manager) if members.len() > 1 => {
+            format!("manager {name} runs {release}: upgrade it to {step} first, or demote it")
+        }
+        (1, Role::Worker) => format!("node {name} runs {release}: upgrade it to {step} first"),
+        _ => format!("the cluster runs {release}: upgrade it to {step} first"),
+    })
 }
 
 /// Returns the next step of an upgrade.
@@ -110,14 +147,18 @@ pub fn next(upgrade: &Upgrade, now: &Snapshot) -> Step {
     let Some(next) = order(&now.members, &upgrade.remaining).into_iter().next().cloned() else {
         return Step::Done;
     };
-    if next.role == Role::Manager && !keeps_quorum(&now.members) {
+    if next.role == Role::Manager && next.presence == Presence::Ready && !keeps_quorum(&now.members) {
         return Step::Stop(Trouble::Quorum(next.name));
     }
     Step::Replace(next.id)
 }
 
 fn trouble(upgrade: &Upgrade, now: &Snapshot) -> Option<Trouble> {
-    let counts = |member: &&Member| !member.is_ready && !upgrade.skipped.contains(&member.id);
+    let counts = |member: &&Member| match member.presence {
+        Presence::Ready => false,
+        Presence::Refused if upgrade.remaining.contains(&member.id) => false,
+        Presence::Awaited | Presence::Gone | Presence::Refused => !upgrade.skipped.contains(&member.id),
+    };
     let absent: Vec<String> = now.members.iter().filter(counts).map(|member| member.name.clone()).collect();
     if !absent.is_empty() {
         return Some(Trouble::NotReady(absent));
@@ -130,7 +171,8 @@ fn trouble(upgrade: &Upgrade, now: &Snapshot) -> Option<Trouble> {
 /// ready, their cluster has no leader for the time of the restart, which is accepted.
 fn keeps_quorum(members: &[Member]) -> bool {
     let managers = members.iter().filter(|member| member.role == Role::Manager);
-    let (all, ready) = (managers.clone().count(), managers.filter(|member| member.is_ready).count());
+    let all = managers.clone().count();
+    let ready = managers.filter(|member| member.presence == Presence::Ready).count();
     ready == all || ready.saturating_sub(1) > all / 2
 }
 
@@ -140,7 +182,14 @@ mod tests {
 
     fn member(name: &str, is_leader: bool) -> Member {
         let role = if name.starts_with('m') { Role::Manager } else { Role::Worker };
-        Member { id: name.into(), name: name.into(), role, is_leader, is_ready: true }
+        Member {
+            id: name.into(),
+            name: name.into(),
+            role,
+            is_leader,
+            presence: Presence::Ready,
+            release: "0.7.0".into(),
+        }
     }
 
     fn cluster(names: &[&str], leader: &str) -> Snapshot {
@@ -154,8 +203,12 @@ mod tests {
     }
 
     fn absent(snapshot: &mut Snapshot, name: &str) {
-        let found = snapshot.members.iter_mut().find(|member| member.name == name);
-        found.expect("a member").is_ready = false;
+        set(snapshot, name, Presence::Awaited, "0.7.0");
+    }
+
+    fn set(snapshot: &mut Snapshot, name: &str, presence: Presence, release: &str) {
+        let found = snapshot.members.iter_mut().find(|member| member.name == name).expect("a member");
+        (found.presence, found.release) = (presence, release.into());
     }
 
     fn not_ready(name: &str) -> Trouble {
@@ -238,5 +291,40 @@ mod tests {
         absent(&mut five, "m5");
         let upgrade = Upgrade { skipped: ["m5".into()].into(), ..all(&five) };
         assert_eq!(next(&upgrade, &five), Step::Replace("m2".into()));
+    }
+
+    #[test]
+    fn refused_nodes_come_first_and_have_to_return() {
+        let mut now = cluster(&["m1", "m2", "m3", "w1", "w2"], "m1");
+        let mut upgrade = all(&now);
+        set(&mut now, "w2", Presence::Refused, "0.4.0");
+        set(&mut now, "m3", Presence::Refused, "0.4.0");
+        assert_eq!(check_path(&now.members, "0.8.0"), Ok(()));
+        for name in ["w2", "m3"] {
+            assert_eq!(next(&upgrade, &now), Step::Replace(name.into()));
+            upgrade.remaining.remove(&name.into());
+            upgrade.since_last = Some(Duration::ZERO);
+            assert_eq!(next(&upgrade, &now), Step::Wait(not_ready(name)));
+            set(&mut now, name, Presence::Ready, "0.8.0");
+        }
+        assert_eq!(next(&upgrade, &now), Step::Replace("w1".into()));
+    }
+
+    #[test]
+    fn no_release_is_skipped_except_on_a_worker_that_is_down() {
+        let check = |changes: &[(&str, Presence, &str)], target| {
+            let mut now = cluster(&["m1", "m2", "m3", "w1"], "m1");
+            changes.iter().for_each(|(name, presence, release)| set(&mut now, name, *presence, release));
+            check_path(&now.members, target).err().unwrap_or_default()
+        };
+        assert_eq!(check(&[("w1", Presence::Gone, "0.6.0")], "0.8.0+202701011200.abc"), "");
+        assert_eq!(
+            check(&[("m3", Presence::Awaited, "0.6.0")], "0.8.0"),
+            "manager m3 runs 0.6.0: upgrade it to 0.7.0 first, or demote it"
+        );
+        assert_eq!(check(&[], "0.9.0"), "the cluster runs 0.7.0: upgrade it to 0.8.0 first");
+        let old = ["m1", "m2", "m3", "w1"].map(|name| (name, Presence::Ready, "0.4.0"));
+        assert_eq!(check(&old, "0.7.0"), "the cluster runs 0.4.0: upgrade it to 0.6.0 first");
+        assert_eq!(check(&old, "0.6.0"), "");
     }
 }

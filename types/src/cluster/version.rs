@@ -1,6 +1,8 @@
 //! Versions of the programs: `0.2.0+202612240431.ff0f34091` has the number of its release, the time of its commit in UTC,
 //! and the commit.
 
+use crate::version::Version;
+
 /// Returns the version as packages name it. `build`: commit and time, as in `ff0f34091 2026-12-24T04:31Z`; empty if unknown.
 pub fn full(number: &str, build: &str) -> String {
     let (commit, time) = build.split_once(' ').unwrap_or((build, ""));
@@ -10,20 +12,30 @@ pub fn full(number: &str, build: &str) -> String {
     if parts.is_empty() { number.to_owned() } else { format!("{number}+{}", parts.join(".")) }
 }
 
-/// Reads the output of `swarmd --version`: `swarmd 0.2.0 (ff0f34091 2026-12-24T04:31Z)`, before 0.2.0 without a build.
+/// Reads the output of `swarmd --version`: `swarmd 0.2.0 (ff0f34091 2026-12-24T04:31Z)`. The build is optional.
 pub fn printed(line: &str) -> String {
     let mut words = line.trim().splitn(3, ' ').skip(1);
     let number = words.next().unwrap_or_default();
     full(number, words.next().unwrap_or_default().trim_matches(['(', ')']))
 }
 
+/// Returns the parts of the number of a version.
+pub(super) fn number(version: &str) -> Vec<u64> {
+    let number = version.trim_start_matches('v').split(['-', '+', '~']).next().unwrap_or_default();
+    number.split('.').map(|part| part.parse().unwrap_or(0)).collect()
+}
+
+/// Returns the release that a running cluster needs on its way between two others; none if it can get there at once.
+pub(super) fn step(from: &str, to: &str) -> Option<String> {
+    let (from, first) = (number(from), number(&Version::FIRST.to_string()));
+    // The first release with a cluster version runs beside all before it.
+    let next = vec![*from.first()?, from.get(1)? + 1].max(first[..2].to_vec());
+    (next[..] < *number(to).get(..2)?).then(|| format!("{}.{}.0", next[0], next[1]))
+}
+
 /// True if version `a` is older than `b`: by its number (`1.2.3`), then by the time of its commit if both have one.
 /// Everything else after a `-` or `+` is ignored.
 pub fn is_older(a: &str, b: &str) -> bool {
-    let number = |version: &str| -> Vec<u64> {
-        let number = version.trim_start_matches('v').split(['-', '+', '~']).next().unwrap_or_default();
-        number.split('.').map(|part| part.parse().unwrap_or(0)).collect()
-    };
     let time = |version: &str| {
         let build = version.split_once('+')?.1;
         build.split('.').next()?.parse::<u64>().ok()

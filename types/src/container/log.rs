@@ -6,8 +6,6 @@ use std::net::Ipv6Addr;
 
 /// Names of the log drivers.
 pub const DRIVERS: [&str; 7] = ["fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"];
-/// Level of nodes that have `gelf`, `fluentd`, TLS for `syslog`, and the cluster's default driver.
-pub const LEVEL: u32 = 6;
 /// Socket of the host's journal.
 const JOURNAL: &str = "/run/systemd/journal/socket";
 /// Socket of the host's syslog daemon.
@@ -68,12 +66,6 @@ impl LogDriver {
             name: default.name.clone(),
             options: options.map(|(k, v)| (k.clone(), v.clone())).collect(),
         }
-    }
-
-    /// True if nodes below [`LEVEL`] would not send the lines.
-    pub fn needs_level(&self) -> bool {
-        matches!(self.name.as_str(), "gelf" | "fluentd")
-            || self.options.keys().any(|key| key.starts_with("syslog-tls-"))
     }
 
     /// Returns the collector; none if the lines stay on the node.

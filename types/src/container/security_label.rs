@@ -216,12 +216,10 @@ mod tests {
 
     #[test]
     fn only_restrictions_are_kept_from_released_nodes() {
-        for (option, level) in
-            [("apparmor=web", 3), ("label=type:x_t", 3), ("apparmor=unconfined", 1), ("label=disable", 1)]
-        {
+        for option in ["apparmor=web", "label=type:x_t", "apparmor=unconfined", "label=disable"] {
             let mut spec = ContainerSpec::default();
             spec.privileges.labels = read(&[option]).unwrap();
-            assert_eq!((spec.level(), spec.needs_privileges()), (level, false), "{option}");
+            assert!(!spec.needs_privileges(), "{option}");
         }
     }
 

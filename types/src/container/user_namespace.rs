@@ -5,11 +5,6 @@ use crate::task::ContainerStatus;
 
 /// Label of a service that stands for `--userns=host`, which Docker's client lacks for services. Its value is `host`.
 pub const USERNS_LABEL: &str = "swarmd.userns";
-/// Lowest [`container_level`](crate::node::NodeDescription::container_level) of nodes and managers with user namespaces.
-/// No task needs it: older nodes run the container without one.
-pub const USERNS_LEVEL: u32 = 3;
-/// Level of nodes and managers that have [`Userns::Required`]. Older ones read it as [`Userns::Private`].
-pub const REQUIRED_LEVEL: u32 = 4;
 
 /// User namespace that a container asks for (`--userns`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -75,21 +70,10 @@ mod tests {
     }
 
     #[test]
-    fn no_choice_needs_a_newer_node_or_host_access() {
+    fn no_choice_needs_host_access() {
         for spec in [Userns::Host, Userns::Private].map(container) {
-            assert_eq!((spec.level(), spec.needs_privileges()), (0, false));
+            assert!(!spec.needs_privileges());
         }
-    }
-
-    #[test]
-    fn a_required_namespace_keeps_a_container_off_nodes_that_would_fall_back() {
-        assert_eq!(container(Userns::Required).level(), REQUIRED_LEVEL);
-        let spec = crate::task::TaskSpec {
-            container: container(Userns::Required),
-            node_bridge: true,
-            ..Default::default()
-        };
-        assert_eq!(spec.level(), REQUIRED_LEVEL);
     }
 
     #[test]

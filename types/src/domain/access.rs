@@ -28,13 +28,6 @@ pub(super) const OPTIONS: [&str; 8] = [
     TASK_TLS_NAME,
 ];
 
-/// Lowest [`container_level`](crate::node::NodeDescription::container_level) of managers and nodes that have these options, and
-/// `sends=` of balancers.
-pub const LEVEL: u32 = 3;
-
-/// User whose hash is that of no password.
-const CLOSED: &str = "closed:{SHA}upgrade-this-node";
-
 /// TLS between a node and a server behind it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Tls {
@@ -165,32 +158,6 @@ impl Rules {
         let users = self.users.iter().map(name).collect();
         Rules { users, ..self.clone() }.to_string().trim_start_matches(',').to_owned()
     }
-
-    /// True if release ff0f340 cannot serve a domain with these rules.
-    pub fn needs_upgrade(&self) -> bool {
-        !self.sources.is_empty() || self.login.is_some() || self.task_tls.is_some()
-    }
-
-    /// True if release ff0f340 cannot read these rules.
-    pub fn has_newer_options(&self) -> bool {
-        self.needs_upgrade() || !self.middlewares.is_empty()
-    }
-
-    /// Returns rules that release ff0f340 can read, and by which it serves no more than by these.
-    #[must_use]
-    pub fn for_released(&self) -> Rules {
-        if self.has_newer_options() {
-            // Without the domain, its requests would get to one with a shorter path.
-            return Rules { users: vec![CLOSED.to_owned()], ..Rules::default() };
-        }
-        let mut rules = self.clone();
-        let user_header = std::mem::take(&mut rules.user_header);
-        if !user_header.is_empty() {
-            // Tasks then get no user, instead of the one that a client names.
-            rules.request_headers.push((user_header, String::new()));
-        }
-        rules
-    }
 }
 
 #[cfg(test)]
@@ -216,7 +183,6 @@ mod tests {
         ] {
             let read: Rules = text.parse().unwrap();
             assert_eq!(read.to_string(), rules, "{text}");
-            assert_eq!(read.for_released().to_string(), format!(",user={CLOSED}"), "{text}");
             assert_eq!(rules.parse::<Rules>(), Ok(read), "the same again");
         }
     }

@@ -9,8 +9,6 @@ use crate::id::NodeId;
 use crate::task::placement::Constraint;
 use crate::time::Timestamp;
 
-/// Feature level of nodes that can hold an address.
-pub const LEVEL: u32 = 6;
 /// Maximum number of floating addresses in a cluster.
 pub const MAX_ADDRESSES: usize = 32;
 /// Interval at which a holder renews the lifetime of its address in the kernel.

@@ -15,8 +15,6 @@ use crate::text;
 
 /// Beginning of the name of a label with sources. The port follows, in the short format of `--publish`.
 pub const LABEL_PREFIX: &str = "swarm.from.";
-/// Level of nodes and managers that support sources.
-pub const LEVEL: u32 = 3;
 /// Maximum number of sources of one port. Each is a rule that packets to the port pass.
 const MOST: usize = 256;
 

@@ -16,8 +16,6 @@ use crate::service::{LoginRoute, ServiceSpec};
 use crate::time::Timestamp;
 use crate::volume::snapshot::DeploySnapshot;
 
-/// Level of the first managers that store stacks.
-pub const LEVEL: u32 = 7;
 /// Number of deploys that a stack keeps, besides the last one that has succeeded.
 pub const KEPT_DEPLOYS: usize = 10;
 

@@ -99,7 +99,7 @@ fn named(spec: &TaskSpec) -> impl Iterator<Item = (&Mount, &VolumeMount)> {
 /// Returns the slots that may have the volume `name`. A template can choose names by conditions: then also the first 100
 /// slots are possible.
 fn slots_of(source: &str, name: &str) -> Vec<u64> {
-    if template::is_released(source) {
+    if template::only_inserts_fields(source) {
         return slot_in(source, name).into_iter().collect();
     }
     if !source.contains("Task") {

@@ -19,8 +19,8 @@ const NAME: usize = 1 << 12;
 /// Most steps for the content of a secret or config.
 const CONTENT: usize = 1 << 23;
 
-/// Fields whose values nodes of released versions insert, beside labels. They know no other templates.
-const RELEASED: [&str; 9] = [
+/// Fields that have a single value, beside labels.
+const SINGLE_FIELDS: [&str; 9] = [
     ".Service.ID",
     ".Service.Name",
     ".Node.ID",
@@ -229,8 +229,8 @@ fn checked<'a>(text: &'a str, scope: &TaskScope<'_>) -> Result<Cow<'a, str>, Tem
     }
 }
 
-/// True if nodes of released versions can expand the text: they replace single fields, and know no other templates.
-pub fn is_released(text: &str) -> bool {
+/// True if the templates in a text only insert single fields, without functions or conditions.
+pub fn only_inserts_fields(text: &str) -> bool {
     text.split("{{").skip(1).all(|part| {
         let action = part.split("}}").next().unwrap_or_default().trim();
         let label = match action.strip_prefix(".Service.Labels.") {
@@ -238,7 +238,7 @@ pub fn is_released(text: &str) -> bool {
             None => action.strip_prefix("index .Service.Labels ").map(|key| key.trim().trim_matches('"')),
         };
         let is_plain = |key: &str| !key.is_empty() && !key.contains([' ', '|', '(', ')', '"', '$']);
-        RELEASED.contains(&action) || label.is_some_and(is_plain)
+        SINGLE_FIELDS.contains(&action) || label.is_some_and(is_plain)
     })
 }
 

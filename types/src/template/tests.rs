@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::task::{Fields, check, check_content, content, is_released, setting};
+use super::task::{Fields, check, check_content, content, only_inserts_fields, setting};
 use crate::meta::Annotations;
 
 fn shown(text: &str) -> Result<String, String> {
@@ -195,7 +195,7 @@ fn released_nodes_know_single_fields() {
         "{{.Task.Slot}}-{{ .Node.Hostname }}",
         "{{index .Service.Labels \"a.b\"}}{{.Service.Labels.a-b}}",
     ] {
-        assert!(is_released(text), "{text}");
+        assert!(only_inserts_fields(text), "{text}");
     }
     for text in [
         "{{if .Task.Slot}}{{end}}",
@@ -203,7 +203,7 @@ fn released_nodes_know_single_fields() {
         "{{.Task.Slot | html}}",
         "{{index .Service.Labels \"a\" | html}}",
     ] {
-        assert!(!is_released(text), "{text}");
+        assert!(!only_inserts_fields(text), "{text}");
     }
 }
 

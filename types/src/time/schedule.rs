@@ -14,10 +14,6 @@ use crate::time::Timestamp;
 use crate::time::zone::TimeZone;
 use field::Fields;
 
-/// Lowest [`container_level`](crate::node::NodeDescription::container_level) of managers that run jobs by a schedule, and
-/// read more than five plain fields in UTC.
-pub const LEVEL: u32 = 3;
-
 /// Any day, for the check that a schedule has a time at all: 2026-01-01.
 const SOME_DAY: Timestamp = Timestamp(1_767_225_600_000);
 
@@ -194,16 +190,6 @@ impl Schedule {
         };
         Some(format!("schedule `{}` runs {}: {why}", self.text, self.in_words()))
     }
-
-    /// Returns the level of managers that can read the schedule; 0: all.
-    pub fn level(&self) -> u32 {
-        let is_plain = match &*self.times {
-            Times::Every(_) => false,
-            Times::Fields(fields) => !fields.has_last_day && fields.numbered.is_empty(),
-        };
-        let is_plain = is_plain && self.text.split(' ').count() < 6 && !self.text.contains('?');
-        if is_plain && self.zone.is_utc() { 0 } else { LEVEL }
-    }
 }
 
 impl fmt::Display for Schedule {
@@ -378,16 +364,6 @@ mod tests {
         ] {
             assert_eq!(Schedule::parse(text).unwrap().in_words(), words);
         }
-    }
-
-    #[test]
-    fn only_what_releases_read_needs_no_upgrade() {
-        let level = |text: &str| Schedule::parse(text).unwrap().level();
-        assert_eq!(["daily", "monthly", "0 0 1 jul *", "TZ=UTC 0 3 * * *"].map(level), [0; 4]);
-        assert_eq!(
-            ["TZ=Asia/Tokyo daily", "0 0 L * *", "0 0 0 * * *", "0 0 ? * *", "@every 1h"].map(level),
-            [LEVEL; 5]
-        );
     }
 
     proptest! {

@@ -10,8 +10,6 @@ use crate::task::Task;
 use crate::template::task as template;
 use crate::time::Timestamp;
 
-/// Feature level of the first nodes that report on directories.
-pub const LEVEL: u32 = 7;
 /// Highest slot whose directories are recorded. It bounds the record of a service.
 pub const MAX_SLOT: u64 = 100;
 

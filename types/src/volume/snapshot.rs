@@ -6,10 +6,6 @@ use crate::id::{NodeId, SnapshotId};
 use crate::time::Timestamp;
 use crate::valid::{Invalid, invalid};
 
-/// Level that managers and nodes must support for snapshots, the pool and standby copies. An older manager would drop the
-/// settings, and an older node would start a task without its lease.
-pub const LEVEL: u32 = 3;
-
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A snapshot of one volume on one node.

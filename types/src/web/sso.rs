@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use crate::rights::{Rights, RightsError};
 
-/// [Level](crate::container::CONTAINER_LEVEL) of the managers that know [`Provider::trust_email`] and [`Provider::no_groups_scope`].
-pub const OPTIONS_LEVEL: u32 = 7;
 /// Lifetime of a login. Changes at the provider take effect with the next one.
 pub const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// Path to which the provider sends a browser back.

@@ -90,7 +90,7 @@ impl FakeExecutor {
     /// Creates a node with this host name, 4 CPUs and 8 GiB.
     pub fn new(hostname: &str) -> Arc<Self> {
         let description = NodeDescription {
-            container_level: swarm_types::container::CONTAINER_LEVEL,
+            version: swarm_types::version::Version::CURRENT,
             hostname: hostname.into(),
             platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
             resources: Resources { nano_cpus: 4 * NANO_CPU, memory_bytes: 8 << 30 },
@@ -113,6 +113,12 @@ impl FakeExecutor {
             networks: FakeNetworks::default(),
             leases: FakeLeases::default(),
         })
+    }
+
+    /// Sets the release that the node reports from its next session on.
+    pub fn set_version(&self, version: swarm_types::version::Version) {
+        let description = &mut swarm_sys::lock(&self.inner).description;
+        (description.version, description.engine_version) = (version, version.to_string());
     }
 
     /// Returns the leases of this node.

@@ -424,44 +424,6 @@ mod tests {
         }
     }
 
-    /// An upgrade can be reverted, so older daemons and supervisors must be able to read the file.
-    #[test]
-    fn says_nothing_of_newer_fields_that_are_empty() {
-        let text = serde_json::to_string(&ContainerConfig::default()).expect("serializes");
-        for newer in [
-            "sysctls",
-            "user_namespace",
-            "extra_ids",
-            "has_unknown_ids",
-            "init",
-            "swap_bytes",
-            "domain_name",
-            "cpu_shares",
-            "cpus",
-            "memory_nodes",
-            "memory_reservation_bytes",
-            "disk_bytes",
-            "controller",
-            "tty",
-            "open_stdin",
-            "console",
-            "security",
-            "privileged",
-            "devices",
-            "device_nodes",
-            "hooks",
-            "host_",
-            "isolation",
-            "log_target",
-            "stop_grace_ms",
-            "health",
-            "has_lease",
-            "lease_volume",
-        ] {
-            assert!(!text.contains(&format!("\"{newer}")), "{text}");
-        }
-    }
-
     #[test]
     fn refuses_fields_it_does_not_know() {
         assert!(serde_json::from_str::<ContainerConfig>(r#"{"of_tomorrow": true}"#).is_err());

@@ -1,10 +1,10 @@
 //! `swarmctl admin-cert --ls`: lists the valid certificates of admins.
 
 use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
-use swarm_ctl_base::{level, system};
+use swarm_ctl_base::system;
 use swarm_gateway_model::filter::Filters;
 use swarm_proto::v1::{AdminCertificate, GetClusterRequest};
 use swarm_types::cluster::admin_certificate::Suspension;
@@ -18,12 +18,6 @@ pub(super) async fn run(filters: &[String], format: &Format, client: &Client) ->
     let filters = Filters::from_flags(filters, FILTERS)?;
     filters.one_of("client", CLIENTS)?;
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    if !answer.lists_admin_certificates {
-        return Err(Failure::Refused(format!(
-            "list admin certificates: the leader runs an older release that cannot list them: {}",
-            level::UPGRADE_MANAGERS
-        )));
-    }
     let cluster = answer.cluster.unwrap_or_default();
     let suspension = cluster.suspension.map(Suspension::try_from).transpose()?;
     output::text(

@@ -17,16 +17,12 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, system};
-use swarm_proto::v1::{Cluster, GetClusterRequest, ManagerStatus};
+use swarm_proto::v1::{Cluster, GetClusterRequest};
 use swarm_types::defaults::FIRST_BACKUP;
-use swarm_types::node::{Node, Role};
 use swarm_types::time::Timestamp;
 
 pub(crate) use ls::copies;
 pub(crate) use swarm_backup::UNSEEN_KEY;
-
-/// Level of the first managers that make backups. They make none while another manager is older.
-const LEVEL: u32 = 2;
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -74,12 +70,9 @@ fn ways_to_restore(words: &[String]) -> String {
 }
 
 /// True if there are backups, and no user has seen the key that opens them.
-pub(crate) fn is_key_unseen(cluster: &Cluster, nodes: &[(Node, Option<ManagerStatus>)]) -> bool {
+pub(crate) fn is_key_unseen(cluster: &Cluster) -> bool {
     let created_at = Timestamp(cluster.meta.as_ref().map_or(0, |meta| meta.created_at_ms));
-    let is_older = |node: &Node| node.role == Role::Manager && node.description.container_level < LEVEL;
-    !cluster.backup_key_shown
-        && created_at.plus(FIRST_BACKUP) <= system::now()
-        && !nodes.iter().any(|(node, _)| is_older(node))
+    !cluster.backup_key_shown && created_at.plus(FIRST_BACKUP) <= system::now()
 }
 
 /// Warns the user if the key that opens the backups is only in the cluster.
@@ -109,19 +102,5 @@ mod tests {
         let line = Line::try_parse_from(["backup", "restore", "cluster.swb", "--key", "backup.key"]).unwrap();
         let BackupCommand::Restore { words } = line.command else { panic!("another command") };
         assert!(ways_to_restore(&words).starts_with("use `swarmctl init --restore cluster.swb`"));
-    }
-
-    #[test]
-    fn managers_without_backups_have_no_key_to_show() {
-        let manager = |container_level| {
-            let mut node = Node { role: Role::Manager, ..Node::default() };
-            node.description.container_level = container_level;
-            (node, None)
-        };
-        let cluster = Cluster::default();
-        assert!(is_key_unseen(&cluster, &[manager(LEVEL)]));
-        assert!(!is_key_unseen(&cluster, &[manager(LEVEL), manager(LEVEL - 1)]));
-        let shown = Cluster { backup_key_shown: true, ..cluster };
-        assert!(!is_key_unseen(&shown, &[manager(LEVEL)]));
     }
 }

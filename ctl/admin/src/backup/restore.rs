@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::output;
 use swarm_ctl_cluster::data;
 use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
 use swarm_proto::v1::cluster_change::Change;
@@ -71,7 +71,6 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
             args.from.display()
         ))
     })?;
-    level::check(client, level::added(None, &spec)).await?;
     let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
     let mut control = client.control();
     let (is_new, warnings) = match Box::pin(create(client, &name, spec.clone(), saved)).await {

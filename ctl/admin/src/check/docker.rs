@@ -10,7 +10,7 @@ use swarm_ctl_base::output;
 use swarm_ctl_cluster::network::firewall;
 use swarm_ctl_cluster::{service, settings};
 use swarm_proto::v1::{self, ListNetworksRequest};
-use swarm_types::cluster::adoption::{self, AdoptedPort};
+use swarm_types::cluster::adoption::AdoptedPort;
 use swarm_types::defaults::DOCKER_SOCKETS;
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::{Port, PublishMode};
@@ -51,9 +51,7 @@ pub(super) async fn print_closed_ports(client: &Client, cluster: &Cluster) {
 }
 
 async fn closed_ports(client: &Client, cluster: &Cluster) -> Outcome<Vec<String>> {
-    let can_answer = |node: &&Node| {
-        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
-    };
+    let can_answer = |node: &&Node| node.status.state == NodeState::Ready;
     let nodes: Vec<&Node> = cluster.nodes.iter().map(|facts| &facts.node).filter(can_answer).collect();
     if nodes.is_empty() {
         return Ok(Vec::new());

@@ -72,8 +72,6 @@ pub(super) struct Cluster {
     pub(super) has_leader: bool,
     /// True if the leader was elected during the check.
     pub(super) has_new_leader: bool,
-    /// Feature level that a manager must support.
-    pub(super) level: u32,
     /// True if the user is limited to stacks.
     pub(super) is_limited: bool,
     pub(super) networks: Networks,
@@ -155,7 +153,6 @@ pub(super) fn all(cluster: &Cluster, others: Vec<Finding>) -> Vec<Finding> {
     let collectors =
         machines(cluster).map(|(facts, machine)| (facts.node.display_name(), &machine.log_collectors[..]));
     let mut all = [findings(cluster), super::log::findings(collectors), others].concat();
-    super::level::replace_early_upgrades(&mut all);
     let has_root_cause = manager::root_cause(cluster).is_some();
     all.sort_by_key(|finding| (!(has_root_cause && finding.check == "managers"), finding.result));
     if cluster.is_limited {
@@ -177,9 +174,6 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         why.map_or(Ok(text.to_owned()), |why| Err(format!("cannot be read: {why}")))
     };
     let backups_made = match cluster.place {
-        _ if manager::leader_lacks_backups(cluster) => {
-            Err("the leader's release has no backups: copy the state directory instead".into())
-        }
         Some(_) => readable(cluster.alerts.as_ref().err(), "every 12 h on each manager"),
         None => Err("the backup target did not respond in time".into()),
     };

@@ -12,7 +12,6 @@ use swarm_ctl_cluster::{address, domain, volume};
 use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::alert::Alerts;
-use swarm_types::network::floating;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
 use tokio::sync::watch;
@@ -20,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Code;
 
 use super::finding::{Clock, Cluster, Finding, Machine, Networks, NoMachine, NodeFacts, Verdict, has_outage};
-use super::{balancer, docker, image, level, service};
+use super::{balancer, docker, image, service};
 use crate::{backup, node};
 
 /// Time limit for slow checks, such as that of the backup target, while all nodes respond.
@@ -120,7 +119,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let (known, cluster) = first.map_err(failure)?;
     let response = cluster.into_inner();
     let (known, cluster) = (read(known)?, response.cluster.unwrap_or_default());
-    let is_key_unseen = backup::is_key_unseen(&cluster, &known);
+    let is_key_unseen = backup::is_key_unseen(&cluster);
     let former_leader = known.iter().find(|(_, manager)| leads(manager.as_ref())).map(|(node, _)| node.id);
     let end = (Instant::now() + limit).min(due + GRACE);
     let deadline = Deadline(watch::Sender::new(end + LONGEST));
@@ -134,14 +133,13 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
         found
     };
     let place = async { backup::copies(client).await.err().unwrap_or_default() };
-    let (nodes, networks, alerts, closed, place, balancers, levels, images, services, unsaved, doubled) = tokio::join!(
+    let (nodes, networks, alerts, closed, place, balancers, images, services, unsaved, doubled) = tokio::join!(
         nodes,
         settled_networks(client, &deadline),
         deadline.limit(alerts(client)),
         deadline.limit(closed_domains(client)),
         deadline.limit(place),
         deadline.limit(balancer::findings(client)),
-        deadline.limit(level::findings(client)),
         deadline.limit(image::findings(client)),
         deadline.limit(service::read(client)),
         deadline.limit(volume::schedule::obstacles(client, |_| true)),
@@ -154,17 +152,13 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let services = services.unwrap_or_else(|| Err(LATE.to_owned()));
     let services = if has_leader { services } else { Err("needs a leader".into()) };
     let services = Some(service::findings(services, alerts.as_ref().ok()));
-    let level = response.level.map_or(0, |level| level.level);
-    // The first address raises the feature level.
-    let addresses =
-        if level < floating::LEVEL { None } else { Some(addresses(&own, &nodes, has_leader).await) };
+    let addresses = Some(addresses(&own, &nodes, has_leader).await);
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
         closed: closed.unwrap_or_else(|| Err(LATE.to_owned())),
         nodes,
         has_leader,
         has_new_leader,
-        level,
         is_limited,
         networks,
         cert_life: Duration::from_millis(spec.cert_expiry_ms),
@@ -176,7 +170,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     };
     Ok(Some((
         cluster,
-        [addresses, balancers, levels, images, services, doubled].into_iter().flatten().flatten().collect(),
+        [addresses, balancers, images, services, doubled].into_iter().flatten().flatten().collect(),
     )))
 }
 

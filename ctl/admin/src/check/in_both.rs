@@ -7,7 +7,7 @@ use futures::StreamExt;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::docker_api::Dockerd;
 use swarm_ctl_cluster::service;
-use swarm_types::cluster::adoption::{self, stack_of};
+use swarm_types::cluster::adoption::stack_of;
 use swarm_types::node::{Node, NodeState};
 use tokio::time::timeout;
 
@@ -25,10 +25,7 @@ pub(super) struct InBoth {
 
 /// Returns the stacks that run in both clusters. `socket`: Docker's. Hosts without a running Docker have none, and only admins may ask.
 pub(super) async fn in_both(client: &Client, socket: &str, nodes: &[Node]) -> BTreeSet<InBoth> {
-    // Older nodes would let systemd start Docker for the call.
-    let can_answer = |node: &&Node| {
-        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
-    };
+    let can_answer = |node: &&Node| node.status.state == NodeState::Ready;
     let of_node = async |node: &Node| {
         let (host, api) = (&node.description.hostname, client.node_api(node.id.as_str()));
         let dockerd = Dockerd { socket: socket.to_owned(), node: Some(api), only_if_running: true };

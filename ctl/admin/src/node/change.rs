@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::output;
 use swarm_ctl_cluster::dry_run::{self, Command};
 use swarm_ctl_flags::label;
 use swarm_proto::v1::{MoveVolumeRequest, UpdateNodeRequest};
@@ -164,12 +164,8 @@ pub async fn change(
     loop {
         tries += 1;
         let (mut node, _) = super::get(client, reference).await?;
-        let role = node.spec.role;
         if !f(&mut node.spec) {
             return Ok(None);
-        }
-        if (role, node.spec.role) == (Role::Worker, Role::Manager) {
-            Box::pin(level::check_promotion(client, &node)).await?;
         }
         let request = UpdateNodeRequest {
             node_id: node.id.to_string(),

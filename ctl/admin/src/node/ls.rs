@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::level;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::node::{LIST, NodeFilter};
 use swarm_proto::v1::{GetClusterRequest, ListNodesRequest, ManagerStatus, NextRoot};
 use swarm_types::node::{Node, NodeState};
+use swarm_types::version::{self, Version};
 
 use crate::backup;
 
@@ -32,11 +32,9 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = client.own_node().await;
     let mut warnings = shared_names(&nodes);
     let answer = client.control().get_cluster(GetClusterRequest {}).await?.into_inner();
-    if let Some(advice) = answer.level.as_ref().and_then(level::held_back) {
-        warnings.push(Box::pin(level::with_demotions(client, advice)).await);
-    }
+    warnings.extend(version_warnings(&nodes, Version(answer.level.map_or(0, |level| level.level))));
     let cluster = answer.cluster.unwrap_or_default();
-    if backup::is_key_unseen(&cluster, &nodes) {
+    if backup::is_key_unseen(&cluster) {
         warnings.push(backup::UNSEEN_KEY.into());
     }
     let shows_rotation = args.format.format.as_deref().is_some_and(|format| format.contains("TLSStatus"));
@@ -44,6 +42,16 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     listing(nodes, &filter, own.as_deref(), next_root.as_ref()).print(&args.format)?;
     output::warnings(&warnings);
     Ok(())
+}
+
+/// Returns a warning for each node that the cluster refuses, and one for an upgrade that is not finished.
+fn version_warnings(nodes: &[Entry], cluster: Version) -> Vec<String> {
+    let nodes = || nodes.iter().map(|(node, _)| node);
+    let has_begun = nodes().any(|node| node.description.version == Version::CURRENT);
+    let is_unfinished = has_begun && cluster < Version::CURRENT && nodes().any(version::holds_back);
+    let unfinished = is_unfinished
+        .then(|| version::too_early("the upgrade is not finished, and each new setting", nodes()));
+    nodes().filter_map(|node| version::refusal(node, cluster)).chain(unfinished).collect()
 }
 
 /// Returns warnings about host names shared by several ready nodes. Other nodes do not count, because a reinstalled

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::{accepted, confirmed};
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::output;
 use swarm_ctl_cluster::volume;
 use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
 use tonic::Code;
@@ -20,9 +20,7 @@ pub(super) enum Change {
 /// Returns the moves of the volumes for which services would wait after a drain of the node. Without `is_requested`, only if the
 /// user accepts them on a terminal.
 pub(super) async fn moves(client: &Client, node: &str, is_requested: bool) -> Outcome<Vec<SuggestedMove>> {
-    if is_requested {
-        Box::pin(level::check_leader(client, "--move-volumes")).await?;
-    } else if !is_interactive() {
+    if !is_requested && !is_interactive() {
         return Ok(Vec::new());
     }
     let request =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clap::Parser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::output;
 use swarm_ctl_cluster::progress::{self, Wait, WaitFlags};
 use swarm_ctl_cluster::{domain, service};
 use swarm_ctl_flags::create::CreateFlags;
@@ -99,7 +99,7 @@ fn parse_domain(text: &str) -> Result<Box<Domain>, String> {
 
 pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     check_admin(client).await?;
-    let managers = managers(client, if args.port.is_some() { web::PORT_LEVEL } else { web::LEVEL }).await?;
+    let managers = managers(client).await?;
     let before = present(client).await?;
     let entrance = match (&args.port, &args.domain) {
         (Some(port), _) => {
@@ -151,23 +151,9 @@ async fn check_admin(client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Returns the managers. Fails unless all have this level: the service is no stored setting that they would check.
-pub(super) async fn managers(client: &Client, level: u32) -> Outcome<Vec<v1::Node>> {
+async fn managers(client: &Client) -> Outcome<Vec<v1::Node>> {
     let nodes = client.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
-    let managers = Vec::from_iter(
-        nodes.into_iter().filter(|entry| entry.manager.is_some()).filter_map(|entry| entry.node),
-    );
-    let mut descriptions = managers.iter().filter_map(|node| node.description.as_ref());
-    if let Some(old) = descriptions.find(|one| !one.engine_version.is_empty() && one.container_level < level)
-    {
-        return Err(Failure::Refused(format!(
-            "manager {} runs swarmd {}, which cannot serve the web interface with these settings: {}",
-            old.hostname,
-            old.engine_version,
-            level::UPGRADE_MANAGERS
-        )));
-    }
-    Ok(managers)
+    Ok(nodes.into_iter().filter(|entry| entry.manager.is_some()).filter_map(|entry| entry.node).collect())
 }
 
 /// Keeps the former name, because another one would end all logins. That of a proxy also keeps its port.

@@ -141,10 +141,6 @@ fn provider(args: SetArgs) -> Outcome<Provider> {
 
 async fn set(client: &Client, provider: Option<Provider>, host_access: bool) -> Outcome {
     let request = v1::SetSsoRequest { provider: provider.as_ref().map(Into::into), host_access };
-    // An older leader would ignore these options.
-    if request.provider.as_ref().is_some_and(|sent| sent.trust_email() || sent.no_groups_scope()) {
-        super::enable::managers(client, swarm_types::web::sso::OPTIONS_LEVEL).await?;
-    }
     let ended = client.web_admin().set_sso(request).await?.into_inner().ended_logins;
     if ended > 0 {
         output::note(&format!("Logins that have ended with the former settings: {ended}"));

@@ -8,8 +8,8 @@ use swarm_types::cluster::upgrade::{Member, PATIENCE};
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::remote::Host;
-use crate::remote::install::{FORMER, Installed, Programs};
-use crate::remote::look::{self, Kind};
+use crate::remote::install::{Installed, Programs};
+use crate::remote::look::{self};
 use crate::remote::package::{Package, Release};
 
 /// A node that can be upgraded.
@@ -80,21 +80,6 @@ impl Target {
                 )));
             }
             sleep(Duration::from_millis(300)).await;
-        }
-    }
-
-    /// Returns the command that brings the former programs back.
-    pub(super) fn way_back(&self) -> String {
-        match self.package.kind {
-            Kind::Script => {
-                format!("ssh {} sudo sh {FORMER}/install.sh --from {FORMER}", self.destination)
-            }
-            Kind::Deb | Kind::Rpm => {
-                format!(
-                    "install the package of version {} there, or: swarmctl upgrade --downgrade FILE",
-                    self.version
-                )
-            }
         }
     }
 }

@@ -5,11 +5,11 @@ use std::io;
 use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::{SinkExt, StreamExt, TryStreamExt, stream};
-use swarm_proto::client::NodeApi;
 use swarm_proto::v1::ConnectDockerRequest;
 use tokio::net::UnixStream;
 use tokio_util::io::{CopyToBytes, SinkWriter, StreamReader};
 
+use crate::client::NodeApi;
 use crate::client::Stream;
 use crate::error::{Failure, Outcome};
 
@@ -42,8 +42,7 @@ impl Dockerd {
         };
         let (sender, pieces) = mpsc::channel(WINDOW);
         let pieces = pieces.map(|data| ConnectDockerRequest { data, ..ConnectDockerRequest::default() });
-        let responses = node.connect_docker(stream::iter([first]).chain(pieces)).await;
-        let responses = responses.map_err(|status| Failure::of_new_call("connect to Docker", status))?;
+        let responses = node.connect_docker(stream::iter([first]).chain(pieces)).await?;
         let responses = responses.into_inner().map_ok(|response| response.data);
         let reader =
             StreamReader::new(responses.map_err(|e| io::Error::other(e.message().to_owned())).boxed());

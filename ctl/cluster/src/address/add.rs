@@ -43,7 +43,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let spec =
         FloatingSpec { constraints: args.constraint, hook: args.hook.unwrap_or_default().trim().to_owned() };
     let request = AddAddressRequest { address: address.clone(), spec: Some((&spec).into()) };
-    client.control().add_address(request).await.map_err(super::failure)?;
+    client.control().add_address(request).await?;
     if args.detach {
         output::line(&address);
         return Ok(());

@@ -7,11 +7,9 @@ mod rm;
 use clap::Subcommand;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::endpoint::Globals;
-use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level::UPGRADE_MANAGERS;
-use swarm_proto::refusal::Refusal;
+use swarm_ctl_base::error::Outcome;
 use swarm_proto::v1::{AddressEntry, ListAddressesRequest};
-use tonic::{Code, Status};
+use tonic::Status;
 
 #[derive(Debug, Subcommand)]
 pub enum AddressCommand {
@@ -35,13 +33,9 @@ pub async fn run(command: AddressCommand, globals: &Globals) -> Outcome {
     }
 }
 
-/// Returns the addresses. Managers of older releases have none.
+/// Returns the addresses.
 pub async fn list(client: &Client) -> Result<Vec<AddressEntry>, Status> {
-    match client.control().list_addresses(ListAddressesRequest {}).await {
-        Ok(response) => Ok(response.into_inner().addresses),
-        Err(status) if is_unknown(&status) => Ok(Vec::new()),
-        Err(status) => Err(status),
-    }
+    Ok(client.control().list_addresses(ListAddressesRequest {}).await?.into_inner().addresses)
 }
 
 /// Returns the holder of an address, or its problem.
@@ -50,15 +44,4 @@ pub fn summary(entry: &AddressEntry) -> String {
         "" => format!("{} is on {}", entry.address, entry.node_name),
         problem => format!("{}: {problem}", entry.address),
     }
-}
-
-fn is_unknown(status: &Status) -> bool {
-    status.code() == Code::Unimplemented || Refusal::of(status) == Some(Refusal::UnknownCall)
-}
-
-fn failure(status: Status) -> Failure {
-    if is_unknown(&status) {
-        return Failure::Refused(format!("floating addresses need a newer release: {UPGRADE_MANAGERS}"));
-    }
-    status.into()
 }

@@ -19,7 +19,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     for address in args.addresses.iter().map(ToString::to_string) {
         let removed =
             client.control().remove_address(RemoveAddressRequest { address: address.clone() }).await;
-        if several.note(removed.map_err(super::failure)).is_some() {
+        if several.note(removed.map_err(Into::into)).is_some() {
             output::line(&address);
         }
     }

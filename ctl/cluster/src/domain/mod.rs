@@ -3,7 +3,6 @@
 mod authority;
 mod ca;
 mod check;
-pub mod closing;
 mod ls;
 mod middleware;
 pub mod served;

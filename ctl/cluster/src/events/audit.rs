@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output::{self, difference};
 use swarm_proto::v1::{AuditRecord, ClusterEvent, ListAuditRecordsRequest};
 use swarm_stack::plan::Difference;
@@ -16,8 +16,7 @@ use super::{Format, Reader, fits, object, render};
 /// Prints the records from the time `since` on.
 pub(super) async fn run(reader: &Reader<'_>, since: Timestamp) -> Outcome {
     let request = ListAuditRecordsRequest { since_ms: since.0 };
-    let answer = reader.client.control().list_audit_records(request).await;
-    let mut messages = answer.map_err(|e| Failure::of_new_call("read the audit log", e))?.into_inner();
+    let mut messages = reader.client.control().list_audit_records(request).await?.into_inner();
     while let Some(message) = messages.message().await? {
         let Some(mut record) = message.record else {
             let at = Timestamp(message.complete_since_ms);

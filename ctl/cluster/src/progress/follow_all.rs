@@ -7,7 +7,6 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::level::list_older_managers;
 use swarm_ctl_base::output;
 use tokio::time::{Instant, sleep};
 
@@ -119,9 +118,6 @@ async fn all(client: &Client, services: &[Followed], flags: &WaitFlags) -> Outco
         place.reveal();
         place.end("failed");
         several.note(outcome);
-        // Earlier releases wait for a service that serves, and do not report that the wait is in vain.
-        let is_serving =
-            is_serving && Box::pin(list_older_managers(client)).await.unwrap_or_default().is_empty();
         let held = if is_serving { BTreeSet::new() } else { dependents(services, &services[at].name) };
         for waiting in held {
             if open.remove(&waiting) {

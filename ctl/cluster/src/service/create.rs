@@ -2,7 +2,7 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output, system, text_file};
+use swarm_ctl_base::{output, system, text_file};
 use swarm_ctl_flags::create::CreateFlags;
 use swarm_gateway_model::name;
 use swarm_proto::v1::{CreateServiceRequest, cluster_change::Change};
@@ -60,7 +60,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     let own = |name: &str| std::env::var(name).ok();
     let mut spec =
         args.flags.spec(&name, &files, &own, &|n| network::id(&known, n)).map_err(Failure::Refused)?;
-    level::check(client, level::added(None, &swarm_proto::v1::ServiceSpec::from(&spec))).await?;
     let looked = match args.no_resolve_image {
         true => Looked::default(),
         false => image::look(client, &spec.task.container.image).await,

@@ -92,8 +92,7 @@ pub async fn as_json(client: &Client, reference: &str) -> Outcome<serde_json::Va
 /// Returns the id of a service and its versions, the oldest first.
 async fn list(client: &Client, reference: &str) -> Outcome<(String, Vec<Entry>)> {
     let request = GetServiceHistoryRequest { reference: reference.to_owned() };
-    let answer = client.control().get_service_history(request).await;
-    let answer = answer.map_err(|e| Failure::of_new_call("read the versions of a service", e))?.into_inner();
+    let answer = client.control().get_service_history(request).await?.into_inner();
     let mut entries = Vec::new();
     for entry in answer.versions {
         let version = ServiceVersion::try_from(entry.version.unwrap_or_default())?;

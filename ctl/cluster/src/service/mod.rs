@@ -20,7 +20,6 @@ use clap::Subcommand;
 use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level;
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, UpdateServiceRequest, cluster_change};
 use swarm_types::service::rollout::Rollout;
@@ -142,8 +141,6 @@ pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Out
         let mut spec = before.spec.clone();
         if let Change::Edit(edit) = &change {
             edit(&mut spec).map_err(Failure::Refused)?;
-            let (old, new) = (swarm_proto::v1::ServiceSpec::from(&before.spec), (&spec).into());
-            level::check(client, level::added(Some(&old), &new)).await?;
         }
         let request = UpdateServiceRequest {
             service_id: before.id.to_string(),

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level::UPGRADE_MANAGERS;
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_types::stack::{Deploy, DeployState, DeployedService, Removal, Stack};
@@ -31,9 +30,7 @@ const SHOWN_CHANGES: usize = 5;
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let name = &args.stack;
-    let too_old = || {
-        Failure::Refused(format!("the history of a stack needs swarmd 0.6.0 or later: {UPGRADE_MANAGERS}"))
-    };
+    let too_old = || Failure::Refused("the history of a stack needs swarmd 0.6.0 or later".into());
     let records = record::list(name, client).await?.ok_or_else(too_old)?;
     let record = records.into_iter().find(|record| record.name == *name);
     if record.is_none() {

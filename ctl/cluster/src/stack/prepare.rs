@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level;
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
     ApplyRequest, DataKind as WireKind, StackIntent, UpdateDataRequest, cluster_change::Change,
@@ -68,7 +67,6 @@ pub(super) async fn prepare(
     let (mut cluster, settled) = cluster::read_with_results(&stack.name, client).await?;
     cluster.is_limited = client.is_limited();
     version.map_or(Ok(()), |version| check_version(&stack.name, version, &cluster))?;
-    level::check(client, new_settings(stack, &cluster)).await?;
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
     let warnings = images::pin(&mut stack, &cluster, resolve, client).await;
@@ -114,18 +112,6 @@ fn plan_with_record(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Outcom
     let mut plan = plan(stack, cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
     let record = keep(&mut plan, &stack.name, cluster, &released::needs(&stack.name, cluster));
     Ok((plan, record))
-}
-
-/// Returns the settings that the stack adds to its services and volumes.
-fn new_settings(stack: &StackSpec, cluster: &Cluster) -> Vec<&'static swarm_proto::level::Row> {
-    let of_services = stack.services.iter().flat_map(|service| {
-        let name = &service.spec.annotations.name;
-        let stored = cluster.services.iter().find(|stored| stored.spec.annotations.name == *name);
-        let stored = stored.map(|stored| swarm_proto::v1::ServiceSpec::from(&stored.spec));
-        level::added(stored.as_ref(), &(&service.spec).into())
-    });
-    let of_volumes = stack.volumes.iter().map(swarm_proto::v1::VolumeSpec::from);
-    of_services.chain(of_volumes.flat_map(|volume| level::added(None, &volume))).collect()
 }
 
 /// Returns the names of secrets whose content has changed. Only the managers can compare it, because they never return

@@ -2,7 +2,6 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::level::list_older_managers;
 use swarm_ctl_base::{output, system};
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
@@ -16,9 +15,6 @@ use super::released::{self, Restoration};
 use super::{change, data, removal};
 use crate::dry_run;
 use crate::progress::{self, Followed, Wait, WaitFlags};
-
-/// Level of the first managers that know `rollback_to`.
-const RESTORE_LEVEL: u32 = 6;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -64,22 +60,6 @@ pub(super) async fn advise(stack: &str, client: &Client) {
     }
 }
 
-/// Fails if a manager would take the return to a version for a rollback to the previous spec.
-async fn check_managers(way: &[Return<'_>], client: &Client) -> Outcome {
-    match way.iter().find(|step| matches!(step, Return::Restore(..))) {
-        Some(Return::Restore(service, _))
-            if list_older_managers(client).await?.iter().any(|one| one.level < RESTORE_LEVEL) =>
-        {
-            Err(Failure::Refused(format!(
-                "service {} was changed since the last deploy, and managers before 0.5.0 cannot undo both: upgrade them, or \
-                 deploy the files you want instead",
-                service.spec.annotations.name
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let (cluster, last, good) = read(&args.stack, client).await?;
     let point = cluster.record.as_ref().and_then(|record| record.return_point.as_ref());
@@ -95,7 +75,6 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
         true => Vec::new(),
         false => way_back(&args.stack, &cluster, good).map_err(Failure::Refused)?,
     };
-    check_managers(&way, client).await?;
     if good + 1 < last {
         output::note(&format!(
             "Note: the deploy before the last one had not succeeded, so the stack returns to its state before deploy {}",

@@ -2,7 +2,7 @@
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, output, system};
+use swarm_ctl_base::{output, system};
 use swarm_ctl_flags::label;
 use swarm_ctl_flags::volume_backup::BackupFlags;
 use swarm_gateway_model::name;
@@ -59,7 +59,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
             )));
         }
     }
-    level::check(client, level::added(None, &swarm_proto::v1::VolumeSpec::from(&spec))).await?;
     if spec.standby > 0 {
         output::warnings(&[swarm_stack::plan::standby_note(&name)]);
     }

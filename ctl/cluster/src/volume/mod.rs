@@ -15,7 +15,6 @@ mod rm;
 pub mod schedule;
 mod snapshot;
 mod together;
-pub mod unchosen;
 mod update;
 mod r#use;
 

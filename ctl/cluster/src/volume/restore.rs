@@ -4,7 +4,7 @@ use clap::builder::NonEmptyStringValueParser;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome};
-use swarm_ctl_base::{level, system};
+use swarm_ctl_base::system;
 use swarm_ctl_flags::{since, time_of_day};
 use swarm_proto::v1::{
     GetVolumeRequest, ListVolumeBackupsRequest, RestoreSource, RestoreVolumeRequest, VolumeBackup,
@@ -82,9 +82,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         first.snapshot_id = newest_of(client, &first.volume, cluster, until).await?;
     }
     let (volume, count) = (args.volumes.join(", "), volumes.len());
-    if count > 1 {
-        Box::pin(level::check_leader(client, "restoring several volumes")).await?;
-    }
     if args.new_name.is_none() && !args.force && !args.dry_run && any_exists(client, &args.volumes).await? {
         let others = if args.together { " and of the volumes that were saved with it" } else { "" };
         let question = format!(

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::error::{Failure, Outcome, Several};
-use swarm_ctl_base::{level, output};
+use swarm_ctl_base::output;
 use swarm_ctl_flags::volume_backup::BackupFlags;
 use swarm_proto::v1::{SetVolumeBackupRequest, UpdateVolumeRequest, UpdateVolumeResponse};
 
@@ -64,9 +64,6 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
             "volume update needs --backup, --keep, --backup-method, --dump, --snapshots or --standby".into(),
         ));
     }
-    let (snapshots, standby) = (args.snapshots.unwrap_or_default(), args.standby.unwrap_or_default());
-    let wanted = swarm_proto::v1::VolumeSpec { snapshots, standby, ..Default::default() };
-    level::check(client, level::added(None, &wanted)).await?;
     let mut several = Several::new();
     for reference in &args.volumes {
         if several.note(Box::pin(update(args, reference, client)).await).is_some() {

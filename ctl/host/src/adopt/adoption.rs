@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
-use swarm_ctl_base::output;
 use swarm_ctl_cluster::{service, settings};
-use swarm_types::cluster::adoption::{self, AdoptedPort};
+use swarm_types::cluster::adoption::AdoptedPort;
 use swarm_types::network::endpoint::Protocol;
-use swarm_types::node::Node;
 
 use super::old::Swarm;
 use super::site::Site;
@@ -24,17 +22,6 @@ fn ports(swarm: &Swarm, names: &[String]) -> BTreeSet<AdoptedPort> {
 
 /// Adds stacks, before they are deployed, so that their ports are never published without their rules.
 pub(super) async fn add(site: &Site<'_>, swarm: &Swarm, names: &[String]) -> Outcome {
-    let is_older = |node: &&Node| {
-        !node.description.engine_version.is_empty() && node.description.container_level < adoption::LEVEL
-    };
-    if let Some(node) = site.facts.nodes.iter().find(is_older) {
-        output::warnings(&[format!(
-            "{} runs an older swarmd, so ports and Docker's socket are treated as those of other services: upgrade it, and repeat \
-             this command",
-            node.description.hostname
-        )]);
-        return Ok(());
-    }
     let ports = ports(swarm, names);
     settings::change(&site.client, |spec| {
         let adoption = spec.adoption.get_or_insert_default();

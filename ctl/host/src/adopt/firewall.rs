@@ -7,7 +7,6 @@ use swarm_ctl_admin::dockerd::AT_ONCE;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_cluster::network::firewall;
-use swarm_types::cluster::adoption;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::network::firewall_check::{CheckedPort, FirewallChange, FirewallCheck};
 use swarm_types::node::{Node, NodeState};
@@ -54,9 +53,7 @@ struct Question<'a> {
 }
 
 pub(super) async fn read(client: &Client, swarm: &Swarm, facts: &Facts) -> Firewalls {
-    let can_answer = |node: &&Node| {
-        node.status.state == NodeState::Ready && node.description.container_level >= adoption::LEVEL
-    };
+    let can_answer = |node: &&Node| node.status.state == NodeState::Ready;
     let of_node =
         async |node: &Node| (node.description.hostname.clone(), changes(client, swarm, facts, node).await);
     let nodes = futures::stream::iter(facts.nodes.iter().filter(can_answer));

@@ -121,22 +121,15 @@ fn new_credentials_are_encrypted_on_managers_alone() {
 }
 
 #[test]
-fn excluding_releases_without_autolock_does_not_lock_the_manager() {
+fn stored_credentials_that_are_encrypted_without_autolock_do_not_lock_the_manager() {
     let (_dir, store, own, data_key) = manager();
-    let is_plain = || !is_encrypted(&std::fs::read(store.dir.join(CREDENTIALS)).unwrap());
-    assert!(is_plain());
-    for _ in 0..2 {
-        store.exclude_releases_without_autolock().unwrap();
-        assert!(!is_plain());
-        let store = restarted(&store);
-        assert!(!store.is_locked().unwrap());
-        assert_eq!(serial(&store), own.identity().unwrap().serial);
-        assert_eq!(store.data_key().unwrap(), data_key);
-    }
-    store.save_credentials(&credentials(&root(), "m1", Role::Worker)).unwrap();
-    store.remove_data_key().unwrap();
-    store.exclude_releases_without_autolock().unwrap();
-    assert!(is_plain(), "a worker can run any release");
+    let pem = std::fs::read(store.dir.join(CREDENTIALS)).unwrap();
+    let encrypted = store.stored_data_key().unwrap().unwrap().encrypt(CREDENTIALS, &pem).unwrap();
+    store.replace(CREDENTIALS, &encrypted).unwrap();
+    let store = restarted(&store);
+    assert!(!store.is_locked().unwrap());
+    assert_eq!(serial(&store), own.identity().unwrap().serial);
+    assert_eq!(store.data_key().unwrap(), data_key);
 }
 
 #[test]

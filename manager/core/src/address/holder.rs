@@ -13,7 +13,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use swarm_types::cluster::Cluster;
 use swarm_types::id::NodeId;
-use swarm_types::network::floating::{FloatingAddress, FloatingSpec, LEVEL};
+use swarm_types::network::floating::{FloatingAddress, FloatingSpec};
 use swarm_types::network::site::SiteKind;
 use swarm_types::node::{Availability, Node, NodeState, Role};
 use swarm_types::time::Timestamp;
@@ -89,7 +89,7 @@ fn decide(
         })
     };
     let stored = view.node(&address.holder).filter(|node| !has_left(node));
-    let Some(holder) = stored.filter(|node| is_allowed(node, &address.spec)) else {
+    let Some(holder) = stored.filter(|node| satisfies(node, &address.spec)) else {
         let next = best().map(|node| node.id).unwrap_or_default();
         let reason = match stored {
             Some(_) => Reason::NodeUnfit,
@@ -138,11 +138,7 @@ pub(super) fn has_spare_manager(view: &View) -> bool {
 /// Returns the ready nodes that may hold an address.
 pub fn candidates<'a>(view: &'a View, addr: IpAddr, spec: &FloatingSpec) -> impl Iterator<Item = &'a Node> {
     let ready = view.nodes().map(AsRef::as_ref).filter(|node| node.status.state == NodeState::Ready);
-    ready.filter(move |node| is_attached(node, addr, spec) && is_allowed(node, spec))
-}
-
-pub(super) fn is_allowed(node: &Node, spec: &FloatingSpec) -> bool {
-    node.description.container_level >= LEVEL && satisfies(node, spec)
+    ready.filter(move |node| is_attached(node, addr, spec) && satisfies(node, spec))
 }
 
 pub(super) fn satisfies(node: &Node, spec: &FloatingSpec) -> bool {

@@ -30,7 +30,7 @@ pub enum Status {
 /// Returns the state of an address.
 pub fn of(view: &View, addr: IpAddr, address: &FloatingAddress) -> Status {
     let is_usable =
-        |node: &Node| node.status.state != NodeState::Down && holder::is_allowed(node, &address.spec);
+        |node: &Node| node.status.state != NodeState::Down && holder::satisfies(node, &address.spec);
     let Some(node) = view.node(&address.holder).filter(|node| is_usable(node)) else {
         return match no_candidate(view, addr, &address.spec) {
             Some((reason, remedy)) => Status::Failed(reason, remedy),
@@ -77,8 +77,6 @@ pub(super) fn no_candidate(view: &View, addr: IpAddr, spec: &FloatingSpec) -> Op
             format!("no node{place} satisfies {}", all.join(" and ")),
             "change the constraints or the nodes' labels",
         )
-    } else if !attached().any(|node| holder::is_allowed(node, spec)) {
-        ("the nodes that could hold it run an older release".into(), "upgrade them")
     } else {
         ("none of the nodes that can hold it is ready".into(), "start one of them; see `swarmctl node ls`")
     };

@@ -94,8 +94,7 @@ fn drain(node: &mut Node) {
 
 #[test]
 fn an_unusable_address_is_refused_with_the_reason() {
-    let mut world = World::new("m1 w1 old", &spec(&[], ""));
-    world.change("old", |node| node.description.container_level = 5);
+    let mut world = World::new("m1 w1", &spec(&[], ""));
     for (addr, spec, reason) in [
         ("192.0.2.2", spec(&[], ""), "node w1 already has"),
         ("192.0.2.2", spec(&[], "/hook"), "node w1 already has"),
@@ -103,7 +102,6 @@ fn an_unusable_address_is_refused_with_the_reason() {
         ("198.51.100.1", spec(&[], ""), "in no node's subnet (192.0.2.0/24)"),
         ("2001:db8::1", spec(&[], ""), "none of this IP version"),
         ("192.0.2.51", spec(&["node.labels.a==b"], ""), "satisfies node.labels.a==b"),
-        ("192.0.2.51", spec(&["node.hostname==old"], ""), "older release"),
         ("192.0.2.51", spec(&[], "hook"), "absolute path"),
     ] {
         let error = world.write(|draft| control::add(draft, addr.parse().unwrap(), &spec)).unwrap_err();

@@ -5,13 +5,11 @@
 //! Never:   generates a key: the caller passes it in.
 //! Start:   [`request`].
 
-use crate::control::{Denied, all_managers_know, cluster};
+use crate::control::{Denied, cluster};
 use crate::store::Draft;
 
 /// Number of keys that are kept: a backup may be older than the newest key.
 const KEPT: usize = 8;
-/// Level of the first managers that keep the keys. An older one would lose them with its next change of the cluster.
-const LEVEL: u32 = 2;
 
 /// Request for the keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -25,11 +23,10 @@ pub struct KeyRequest {
 /// Stores `new` as the newest key if there is none, or another one is requested. Returns all keys, the newest first.
 ///
 /// # Errors
-/// Fails if there is no cluster, or a manager is too old to keep the key.
+/// Fails if there is no cluster.
 pub fn request(draft: &mut Draft, wanted: KeyRequest, new: &str) -> Result<Vec<String>, Denied> {
     let mut cluster = cluster::get(draft)?;
     if cluster.backup_keys.0.is_empty() || wanted.rotate {
-        all_managers_know(draft, LEVEL)?;
         cluster.backup_keys.0.insert(0, new.to_owned());
         cluster.backup_keys.0.truncate(KEPT);
         cluster.backup_key_shown = false;
@@ -73,16 +70,5 @@ pub(crate) mod tests {
             keys(true, true, "f");
         }
         assert_eq!(keys(false, true, "g").0.split(' ').count(), KEPT);
-    }
-
-    #[test]
-    fn a_manager_that_would_lose_the_key_is_upgraded_first() {
-        let mut draft = draft();
-        let mut old = testing::manager("m2");
-        (old.description.container_level, old.description.engine_version) = (1, "0.1.0".into());
-        draft.put_node(old);
-        let refused = request(&mut draft, KeyRequest::default(), "a").unwrap_err().to_string();
-        assert!(refused.starts_with("manager m2 runs swarmd 0.1.0"), "{refused}");
-        assert!(draft.cluster().unwrap().backup_keys.0.is_empty());
     }
 }

@@ -12,6 +12,7 @@ use swarm_types::cluster::admin_certificate::{AdminCertificate, Validity};
 use swarm_types::id::NodeId;
 use swarm_types::time::Timestamp;
 
+use super::host_limit::grant;
 use super::{Denied, cluster};
 use crate::store::Draft;
 
@@ -27,8 +28,9 @@ const ROUNDING: Duration = Duration::from_secs(2);
 /// Records a new certificate.
 ///
 /// # Errors
-/// Fails if there is no cluster.
+/// Fails if there is no cluster, or it cannot apply the rights yet.
 pub fn issue(draft: &mut Draft, serial: &str, certificate: AdminCertificate) -> Result<(), Denied> {
+    grant::check_version(draft, &certificate.rights.parse().unwrap_or_default())?;
     let mut cluster = cluster::get(draft)?;
     put(&mut cluster, serial, certificate, draft.now());
     draft.put_cluster(cluster);

@@ -5,12 +5,12 @@
 //! Never:   generates keys or tokens: the caller passes them in.
 //! Start:   [`found`], [`join`].
 
-use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey, adoption};
-use swarm_types::container::{NODE_BRIDGE_LEVEL, log};
+use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::{ClusterId, NodeId};
-use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
+use swarm_types::network::published_ports::ModeOrigin;
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
 use swarm_types::valid;
+use swarm_types::version::Version;
 use swarm_types::volume::HeldVolume;
 
 use super::{Denied, in_sequence};
@@ -57,7 +57,7 @@ pub fn found(draft: &mut Draft, founding: Founding) -> Result<(), Denied> {
     draft.put_cluster(Cluster {
         id: founding.cluster,
         spec: founding.spec,
-        founder_level: swarm_types::container::CONTAINER_LEVEL,
+        version: Version::CURRENT,
         root_ca: founding.root_ca,
         join_tokens: founding.join_tokens,
         backup_keys: founding.backup_keys,
@@ -153,23 +153,9 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     };
     valid::cluster(&spec)?;
     spec.adoption.take_if(|adoption| adoption.is_empty());
-    let ports = |spec: &ClusterSpec| spec.adoption.clone().unwrap_or_default().ports;
-    if !ports(&spec).is_subset(&ports(&cluster.spec)) {
-        all_nodes_have(draft, adoption::LEVEL, "does not apply Docker's firewall rules to adopted ports")?;
-    }
     spec.log_driver.take_if(|driver| driver.name.is_empty());
-    if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
-        all_nodes_have(draft, log::LEVEL, "ignores the cluster's default log driver")?;
-    }
     if spec.annotations.name != cluster.spec.annotations.name {
         return Err(Denied::Unsupported("renaming the cluster is not supported"));
-    }
-    if ![PublishedPorts::Open, cluster.spec.published_ports].contains(&spec.published_ports) {
-        all_nodes_have(
-            draft,
-            NODE_BRIDGE_LEVEL,
-            "does not apply the host's firewall rules to published ports",
-        )?;
     }
     if spec.cert_expiry < cluster.spec.cert_expiry {
         cluster.old_certs_until = cluster.old_certs_until.max(draft.now().plus(cluster.spec.cert_expiry));
@@ -177,22 +163,6 @@ pub fn update(draft: &mut Draft, version: u64, mut spec: ClusterSpec) -> Result<
     cluster.spec = spec;
     draft.put_cluster(cluster);
     Ok(())
-}
-
-/// Denies a setting while a node is below its level. `lack` describes what such a node does.
-fn all_nodes_have(draft: &Draft, level: u32, lack: &str) -> Result<(), Denied> {
-    // A node that has not registered yet has no description.
-    let older = draft
-        .nodes()
-        .find(|node| !node.description.engine_version.is_empty() && node.description.container_level < level);
-    match older {
-        None => Ok(()),
-        Some(node) => Err(Denied::Precondition(format!(
-            "node {} runs swarmd {}, which {lack}: upgrade or remove it first",
-            node.display_name(),
-            node.description.engine_version
-        ))),
-    }
 }
 
 /// Replaces the given join tokens; the old ones are no longer accepted. Nodes that joined with them stay.
@@ -215,24 +185,13 @@ pub fn rotate_tokens(
     Ok(())
 }
 
-/// Lowest [`NodeDescription::container_level`] of nodes that follow to another authority. Those of releases 80a0fc7 and
-/// 207b6d1 would be cut off.
-const FOLLOWS_ROOT: u32 = 2;
-
 /// Begins to replace the certificate authority. Nodes trust both until all have confirmed `next`. If the authority is
 /// being replaced already, that goes on.
 ///
 /// # Errors
-/// Fails if there is no cluster, or a node is of a version that keeps the first authority for ever.
+/// Fails if there is no cluster.
 pub fn rotate_root(draft: &mut Draft, next: NextRoot) -> Result<(), Denied> {
     let mut cluster = get(draft)?;
-    if let Some(node) = draft.nodes().find(|node| node.description.container_level < FOLLOWS_ROOT) {
-        return Err(Denied::Precondition(format!(
-            "node {} would be disconnected, because its version of swarmd does not support CA rotation: \
-             upgrade it first",
-            node.display_name()
-        )));
-    }
     if cluster.next_root.is_none() {
         cluster.next_root = Some(next);
         draft.put_cluster(cluster);

@@ -18,20 +18,16 @@ use swarm_types::task::TaskSpec;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::{Denied, all_managers_know};
+use super::Denied;
 use crate::service::dependency;
 use crate::store::{Change, Draft, SlotKey, View};
 
-/// Level of the first managers that store versions and pass on the author of a call.
-pub const LEVEL: u32 = 3;
 /// Most versions of a service, the present one included.
 const KEPT: usize = 20;
 /// Most bytes of their specs. The present one always stays.
 const KEPT_BYTES: usize = 256 << 10;
 
 /// Adds a version to each service whose spec a command has changed. `bytes` returns the size of a spec in the log.
-///
-/// Adds none while a manager is of a former release: it would drop them, and the numbers would begin again.
 pub fn record(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -> usize) {
     add_versions(draft, author, bytes);
     crate::stack::record::sign(draft, author);
@@ -40,13 +36,10 @@ pub fn record(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -
 fn add_versions(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec) -> usize) {
     let written = |change: &Change| if let Change::PutService(put, _) = change { Some(put.id) } else { None };
     let ids: BTreeSet<ServiceId> = draft.changes().iter().filter_map(written).collect();
-    if ids.is_empty() || all_managers_know(draft, LEVEL).is_err() {
-        return;
-    }
     for id in ids {
         let Some(service) = draft.service(&id).cloned() else { continue };
         let mut versions =
-            draft.base().service(&id).map(|before| judged(draft.base(), before)).unwrap_or_default();
+            draft.base().service(&id).map(|before| list(draft.base(), before)).unwrap_or_default();
         add(&mut versions, draft.now(), author, requested(&service));
         let revision = requested(&service).revision();
         let mut total: usize = versions.iter().map(|version| bytes(&version.spec)).sum();
@@ -63,15 +56,6 @@ fn add_versions(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec)
     }
 }
 
-/// Returns the versions of a service, the present one last.
-///
-/// # Errors
-/// Fails while a manager is of a former release.
-pub fn list(view: &View, service: &Service) -> Result<Vec<Arc<ServiceVersion>>, Denied> {
-    all_managers_know(view, LEVEL)?;
-    Ok(judged(view, service))
-}
-
 /// Returns the time of the first of the latest versions with such a template; that of the service if none is recorded.
 pub(crate) fn first_at(service: &Service, is_it: impl Fn(&TaskSpec) -> bool) -> Timestamp {
     let versions = service.versions.iter().rev().skip_while(|one| !is_it(&one.spec.task));
@@ -84,7 +68,7 @@ pub(crate) fn first_at(service: &Service, is_it: impl Fn(&TaskSpec) -> bool) -> 
 /// # Errors
 /// Fails if the service has no such version.
 pub(super) fn restored(view: &View, service: &Service, number: u64) -> Result<ServiceSpec, Denied> {
-    let versions = list(view, service)?;
+    let versions = list(view, service);
     let missing =
         || Denied::Precondition(format!("service {} has no version {number}", service.spec.annotations.name));
     let since = &versions[versions.iter().position(|one| one.number == number).ok_or_else(missing)?..];
@@ -125,7 +109,7 @@ pub(crate) fn has_worked(service: &Service, template: &TaskSpec) -> bool {
 }
 
 /// Returns the [`complete`] versions, with the result so far of those since the last command.
-fn judged(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
+pub fn list(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
     let mut versions = complete(service);
     let tasks = || view.tasks_of_service(&service.id).filter(|task| task.desired_state < TaskState::Remove);
     let slots = |states: &[TaskState]| -> BTreeSet<SlotKey> {

@@ -31,12 +31,7 @@ pub mod stack_limit;
 pub mod unlock_key;
 mod user_namespace;
 
-use std::sync::Arc;
-
-use swarm_types::node::{Node, Role};
 use swarm_types::valid::Invalid;
-
-use crate::store::View;
 
 /// Reason why a command is denied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -120,23 +115,4 @@ impl Denied {
 fn in_sequence(stored: u64, spec_at: u64, given: u64) -> Result<(), Denied> {
     let first = if spec_at == 0 { stored } else { spec_at };
     if (first..=stored).contains(&given) { Ok(()) } else { Err(Denied::OutOfSequence) }
-}
-
-/// Denies a default or an operation until all managers have the feature level `level`. Stored settings need no call: the
-/// server checks every write against the table of levels.
-pub(crate) fn all_managers_know(view: &View, level: u32) -> Result<(), Denied> {
-    let is_older = |node: &&Arc<Node>| {
-        // A manager that has not registered yet has no description.
-        node.role == Role::Manager
-            && !node.description.engine_version.is_empty()
-            && node.description.container_level < level
-    };
-    match view.nodes().find(is_older) {
-        None => Ok(()),
-        Some(node) => Err(Denied::Precondition(format!(
-            "manager {} runs swarmd {}, which does not support this: upgrade all managers first",
-            node.display_name(),
-            node.description.engine_version
-        ))),
-    }
 }

@@ -23,7 +23,7 @@ use crate::volume;
 ///
 /// # Errors
 /// Fails if there is no such node, it has changed since `version`, the spec is invalid, it demotes the last manager or
-/// one without which the others have no quorum, or it promotes one manager too many.
+/// one without which the others have no quorum, or it promotes one manager too many, or a node of an earlier release.
 pub fn update(
     draft: &mut Draft,
     id: &NodeId,
@@ -38,6 +38,10 @@ pub fn update(
         may_demote(draft, &node, members)?;
     }
     if node.spec.role == Role::Worker && spec.role == Role::Manager {
+        // One that has not registered yet had at least the cluster version when it joined.
+        let is_new = node.description == NodeDescription::default();
+        let reported = if is_new { crate::version::of(draft) } else { node.description.version };
+        crate::version::admit_manager(&format!("node {}", node.display_name()), reported)?;
         admit_manager(draft)?;
     }
     if node.spec.availability != Availability::Drain && spec.availability == Availability::Drain {

@@ -1,7 +1,7 @@
 //! Outbound access: whether the tasks of a service without networks reach other hosts by the default bridge of their node, or by
 //! the ingress network.
 //!
-//! Reads:   the stored service, the versions of the nodes.
+//! Reads:   the stored service.
 //! Writes:  [`TaskSpec::node_bridge`](swarm_types::task::TaskSpec::node_bridge) and the container's network of the given
 //!          spec.
 //! Never:   gives a way out that the client has not requested; changes that of a stored service.
@@ -9,28 +9,17 @@
 
 use std::sync::Arc;
 
-use swarm_types::container::{ContainerNetwork, NODE_BRIDGE_LEVEL};
+use swarm_types::container::ContainerNetwork;
 use swarm_types::id::ServiceId;
-use swarm_types::node::Node;
 use swarm_types::service::ServiceSpec;
 
 use crate::store::View;
 
-/// Keeps one of the two ways that [`request_way_out`](swarm_types::task::TaskSpec::request_way_out) offers: the node's bridge
-/// if all nodes support it.
+/// Keeps one of the two ways that [`request_way_out`](swarm_types::task::TaskSpec::request_way_out) offers: the node's bridge.
 pub(crate) fn choose(view: &View, id: &ServiceId, spec: &mut ServiceSpec) {
     let is_offered = spec.task.node_bridge && spec.task.container.network == ContainerNetwork::Bridge;
-    if !is_offered || view.service(id).is_some() {
-        return;
-    }
-    // A node that has not registered yet has no description.
-    let is_older = |node: &Arc<Node>| {
-        !node.description.engine_version.is_empty() && node.description.container_level < NODE_BRIDGE_LEVEL
-    };
-    let task = Arc::make_mut(&mut spec.task);
-    match view.nodes().any(is_older) {
-        true => task.node_bridge = false,
-        false => task.container.network = ContainerNetwork::Loopback,
+    if is_offered && view.service(id).is_none() {
+        Arc::make_mut(&mut spec.task).container.network = ContainerNetwork::Loopback;
     }
 }
 
@@ -48,23 +37,13 @@ mod tests {
     }
 
     #[test]
-    fn the_bridge_of_the_node_is_chosen_unless_a_node_is_older() {
+    fn the_bridge_of_the_node_is_chosen() {
         let mut world = Testbed::new(&["w1", "w2"]);
         let first = world.service(plain("first", 2));
-        world.edit_node("w2", |node| {
-            (node.description.container_level, node.description.engine_version) = (2, "0.1.0".into());
-        });
-        let second = world.service(plain("second", 0));
         world.settle(Duration::from_secs(1));
 
         let view = world.view();
         assert!(view.service(&first).unwrap().spec.task.is_on_node_bridge());
         assert!(view.tasks_of_service(&first).all(|task| task.attachments.is_empty()));
-        assert_eq!(world.spread(&first), "w1:2 w2:0", "an older node would run it without a way out");
-        let task = &view.service(&second).unwrap().spec.task;
-        assert_eq!(
-            (task.container.network, task.gateway, task.node_bridge),
-            (ContainerNetwork::Bridge, true, false)
-        );
     }
 }

@@ -243,7 +243,7 @@ fn remedy(draft: &Draft, spec: &ServiceSpec, secret: &str) -> String {
         if found.is_some_and(|data| data.spec.annotations.labels.get(STACK_LABEL) == Some(stack)) {
             return format!("did you mean {full}?");
         }
-        if draft.level_for_stack_user().is_some() {
+        if draft.is_by_stack_user() {
             arguments = format!("--label {STACK_LABEL}={stack} {full}");
         }
     }

@@ -5,17 +5,13 @@
 //! Never:   takes a name or a port from a service that has it.
 //! Start:   [`admit`], [`needs`].
 
-use swarm_types::domain::{Domain, access, is_port_of_domains};
+use swarm_types::domain::{Domain, is_port_of_domains};
 use swarm_types::id::ServiceId;
 use swarm_types::network::endpoint::Port;
 use swarm_types::service::{Service, ServiceSpec};
 
 use crate::control::Denied;
-use crate::domain::label_domain::middleware;
 use crate::store::View;
-
-/// Feature level of the first release that serves domains.
-const DOMAINS_LEVEL: u32 = 2;
 
 /// Checks the domains of a service that are new.
 ///
@@ -130,34 +126,6 @@ pub(crate) fn access_warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
                  an overlay network that is not internal, a domain or a published port"
             ));
         }
-    }
-    let stored = view.service_by_name(&spec.annotations.name).filter(|_| middleware::is_used(&spec.domains));
-    let resolved =
-        stored.and_then(|service| middleware::served(view).remove(&service.id)).unwrap_or_default();
-    let node_at = |levels: std::ops::Range<u32>| {
-        view.nodes().find(|node| {
-            !node.description.engine_version.is_empty() && levels.contains(&node.description.container_level)
-        })
-    };
-    // These releases neither update nor stop the HTTPS process that a later release has left running.
-    if let Some(domain) = spec.domains.iter().chain(&resolved).find(|domain| domain.rules.is_restricted())
-        && let Some(node) = node_at(0..DOMAINS_LEVEL)
-    {
-        warnings.push(format!(
-            "node {} runs swarmd {}, which does not support domains; if it was downgraded without a reboot, it \
-             still serves {domain} with the previous access rules: upgrade or reboot it",
-            node.display_name(),
-            node.description.engine_version
-        ));
-    }
-    if let Some(domain) = spec.domains.iter().chain(&resolved).find(|domain| domain.rules.needs_upgrade())
-        && let Some(node) = node_at(DOMAINS_LEVEL..access::LEVEL)
-    {
-        warnings.push(format!(
-            "node {} runs swarmd {}, which rejects all clients of {domain}: upgrade all nodes",
-            node.display_name(),
-            node.description.engine_version
-        ));
     }
     warnings
 }

@@ -19,7 +19,7 @@ use swarm_types::image::name::ImageName;
 use swarm_types::meta::Labels;
 use swarm_types::service::{Service, ServiceSpec};
 
-use crate::control::{Denied, all_managers_know};
+use crate::control::Denied;
 use crate::domain;
 use crate::domain::traefik::proxy::Proxy;
 use crate::domain::traefik::{self, Former, Shared, setting};
@@ -29,8 +29,6 @@ use kept::Kept;
 pub(crate) use kept::may_drop;
 pub use kept::{LABEL, summaries};
 
-/// Version of managers that store domains.
-const LEVEL: u32 = 2;
 /// Most times that the domains of all services are worked out for one change.
 const MOST_ROUNDS: usize = 3;
 
@@ -285,8 +283,7 @@ fn around<'a>(view: &'a View, kept: &'a [Kept]) -> Around<'a> {
         shared.proxies.push(Proxy::of(&kept.service, &kept.settings));
         shared.add_kept(&kept.labels);
     }
-    let can_serve =
-        !has_host_traefik && view.ingress_network().is_some() && all_managers_know(view, LEVEL).is_ok();
+    let can_serve = !has_host_traefik && view.ingress_network().is_some();
     Around { shared, can_serve }
 }
 

@@ -94,15 +94,10 @@ fn a_task_on_a_silent_node_does_not_stop() {
 }
 
 #[test]
-fn an_upgrade_starts_only_tasks_that_wait_for_it() {
+fn an_upgrade_starts_and_stops_no_task() {
     let (mut world, _) = world();
-    world.edit_node("w2", |node| node.description.container_level = 0);
-    let spec = service("new").constraint("node.hostname==w2").with(|_, task| task.container.init = true);
-    world.service(spec.build());
-    world.settle(HOUR);
+    world.edit_node("w1", |node| node.description.version = swarm_types::version::Version::PREVIOUS);
     assert_eq!(forecast(&world, |draft| upgrade_node(draft, &"w1".into())), [""; 0]);
-    let steps = forecast(&world, |draft| upgrade_node(draft, &"w2".into()));
-    assert_eq!(steps, ["1 start new.1 w2 image:1: node fits"]);
 }
 
 #[test]

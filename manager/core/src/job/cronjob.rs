@@ -11,10 +11,8 @@ use swarm_types::id::ServiceId;
 use swarm_types::job::cronjob_label::{is_program, read, zone_of};
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::time::schedule::LEVEL;
 use swarm_types::time::zone::TimeZone;
 
-use crate::control::all_managers_know;
 use crate::store::{Change, Draft, Object, View};
 
 /// Returns the service that runs swarm-cronjob.
@@ -28,7 +26,7 @@ fn has_own_schedule(spec: &ServiceSpec) -> bool {
 
 fn of_labels(view: &View, spec: &ServiceSpec, zone: &TimeZone) -> Option<Box<JobSchedule>> {
     let schedule = read(spec, zone)?.ok()?;
-    (program(view).is_none() && all_managers_know(view, LEVEL).is_ok()).then(|| Box::new(schedule))
+    program(view).is_none().then(|| Box::new(schedule))
 }
 
 /// Reads the labels of a service that is created or updated. It keeps the zone that it has got from swarm-cronjob.

@@ -10,12 +10,13 @@ use crate::reason::Reason;
 use crate::store::{Draft, Object, Refused, Store, Transaction};
 use swarm_types::id::ServiceId;
 use swarm_types::network::set::{NetworkSet, NetworksMessage};
-use swarm_types::node::{Availability, NodeState, Role};
+use swarm_types::node::{Availability, NodeDescription, NodeState, Role};
 use swarm_types::service::ServiceSpec;
 use swarm_types::task::Task;
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
+use swarm_types::version::Version;
 
 /// Session of an agent, and its content as received from the leader.
 #[derive(Default)]
@@ -241,8 +242,12 @@ impl Cluster {
     }
 
     pub(super) fn register(&mut self, node: &str) -> SessionId {
+        self.register_as(node, Version::CURRENT)
+    }
+
+    pub(super) fn register_as(&mut self, node: &str, version: Version) -> SessionId {
         let session = SessionId::new(self.ids.next_id());
-        let description = Box::new(testing::node(node).description);
+        let description = Box::new(NodeDescription { version, ..testing::node(node).description });
         self.agents.insert(node.into(), Agent { session, ..Agent::default() });
         let input = SessionInput::Registered { session, description, addr: "10.0.0.1".into() };
         self.input(Input::Session(node.into(), input));
@@ -278,7 +283,7 @@ impl Cluster {
         view.tasks_of_service(&service).filter(up).map(|t| format!("{}@{}", t.slot, t.node)).collect()
     }
 
-    fn node_state(&self, node: &str) -> NodeState {
+    pub(super) fn node_state(&self, node: &str) -> NodeState {
         self.store.view().node(&node.into()).unwrap().status.state
     }
 }

@@ -117,30 +117,6 @@ pub fn set_role(draft: &mut Draft, id: &NodeId, role: Role) -> bool {
     draft.put_node(node)
 }
 
-/// Returns a node below the feature level `needed` that is a manager or waits for its promotion, and has to become a worker.
-/// `level_of` returns the level of a node, if it is known.
-///
-/// A released leader would complete the promotion. A downgraded manager still gets the log, and drops settings from its copy
-/// of the state. That copy must be deleted now, because nothing shows the loss once the manager is upgraded again.
-pub fn to_demote(
-    view: &View,
-    needed: u32,
-    leader: &NodeId,
-    level_of: impl Fn(&Node) -> Option<u32>,
-) -> Option<NodeId> {
-    // The description of the leader is outdated until its own agent has registered.
-    let mut managers = view.nodes().filter(|node| node.spec.role == Role::Manager && node.id != *leader);
-    managers.find(|node| level_of(node).is_some_and(|level| level < needed)).map(|node| node.id)
-}
-
-/// Demotes a manager, or cancels a promotion. [`next_step`] still guards the quorum. True if that changed the node.
-pub fn demote(draft: &mut Draft, id: &NodeId) -> bool {
-    let Some(node) = draft.node(id) else { return false };
-    let mut node = Node::clone(node);
-    node.spec.role = Role::Worker;
-    draft.put_node(node)
-}
-
 /// Demotes all managers but `id`, because the others are lost for good. True if there were any.
 pub fn keep_only(draft: &mut Draft, id: &NodeId) -> bool {
     let is_other = |node: &&Arc<Node>| {
@@ -199,18 +175,6 @@ mod tests {
                 node.spec.role = Role::Worker;
             }
         }
-    }
-
-    #[test]
-    fn a_manager_that_runs_below_the_level_is_demoted() {
-        let (m1, m2): (NodeId, NodeId) = ("m1".into(), "m2".into());
-        let mut draft = draft(2, |_| ());
-        assert_eq!(to_demote(&draft, 3, &m1, |_| Some(3)), None);
-        assert_eq!(to_demote(&draft, 3, &m1, |_| None), None, "it has not registered yet");
-        assert_eq!(to_demote(&draft, 3, &m1, |_| Some(2)), Some(m2));
-        assert!(demote(&mut draft, &m2));
-        assert_eq!(to_demote(&draft, 3, &m1, |_| Some(2)), None, "only the leader and workers are left");
-        assert_eq!(next_step(&draft, &[], true), Some(RoleStep::SetRole(m2, Role::Worker)));
     }
 
     #[test]

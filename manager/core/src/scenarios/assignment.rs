@@ -86,11 +86,6 @@ fn new_tasks_without_a_log_driver_get_the_default() {
         Vec::from_iter(view.tasks_of_service(&id).map(|task| task.default_log.as_deref().cloned()))
     };
     assert_eq!(default_of(&mut world, "before", ""), [None]);
-    world.edit_node("n1", |node| {
-        (node.description.container_level, node.description.engine_version) = (5, "0.4.0".into())
-    });
-    assert!(set(&mut world, Some(driver("fluentd"))).unwrap_err().contains("upgrade or remove it first"));
-    world.edit_node("n1", |node| node.description.container_level = 6);
     set(&mut world, Some(driver("fluentd"))).unwrap();
     set(&mut world, None).unwrap();
     assert_eq!(default_of(&mut world, "after", ""), [Some(driver("fluentd"))]);

@@ -65,8 +65,6 @@ pub enum FilterReason {
     NetworkConfig(String),
     /// A host-mode port is published on this address, which the node does not have.
     HostAddr(IpAddr),
-    /// The node's daemon, of this version, does not support a setting of the task.
-    Outdated(String),
     /// The task accesses the host, which the node's settings do not allow.
     HostAccess,
     /// The newest data of this volume is on another node, and the task must follow it.
@@ -94,7 +92,6 @@ pub enum Kind {
     Encryption,
     NetworkConfig,
     HostAddr,
-    Outdated,
     HostAccess,
     Volume,
     VolumeMoves,
@@ -102,7 +99,7 @@ pub enum Kind {
     Generic,
 }
 
-const KINDS: [Kind; 18] = [
+const KINDS: [Kind; 17] = [
     Kind::NotReady,
     Kind::Paused,
     Kind::Drained,
@@ -115,7 +112,6 @@ const KINDS: [Kind; 18] = [
     Kind::Encryption,
     Kind::NetworkConfig,
     Kind::HostAddr,
-    Kind::Outdated,
     Kind::HostAccess,
     Kind::Volume,
     Kind::VolumeMoves,
@@ -241,7 +237,6 @@ impl FilterReason {
             FilterReason::Encryption => Kind::Encryption,
             FilterReason::NetworkConfig(_) => Kind::NetworkConfig,
             FilterReason::HostAddr(_) => Kind::HostAddr,
-            FilterReason::Outdated(_) => Kind::Outdated,
             FilterReason::HostAccess => Kind::HostAccess,
             FilterReason::Volume(_) => Kind::Volume,
             FilterReason::VolumeMoves(_) => Kind::VolumeMoves,
@@ -275,9 +270,6 @@ impl fmt::Display for FilterReason {
             }
             FilterReason::MaxReplicas(limit) => write!(f, "max replicas per node reached: {limit}"),
             FilterReason::HostAddr(ip) => write!(f, "no address {ip}, on which a port is published"),
-            FilterReason::Outdated(version) => {
-                write!(f, "runs swarmd {version}, which does not support the service's settings: upgrade it")
-            }
             FilterReason::HostAccess => f.write_str(
                 "does not allow tasks with host access: start its swarmd with --allow-host-access",
             ),
@@ -376,7 +368,6 @@ fn sentence(kind: Kind, n: u32) -> String {
         Kind::Encryption => format!("encryption not available {on}"),
         Kind::NetworkConfig => format!("network config missing {on}"),
         Kind::HostAddr => format!("address of a published port missing {on}"),
-        Kind::Outdated => format!("swarmd too old {on}"),
         Kind::HostAccess => format!("host access not allowed {on} (swarmd --allow-host-access)"),
         Kind::Volume => format!("data of a volume missing {on}"),
         Kind::VolumeMoves => "a volume is being moved, saved or restored".to_owned(),

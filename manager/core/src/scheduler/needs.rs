@@ -14,7 +14,7 @@ use swarm_types::service::Service;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
-use swarm_types::volume::{self, VolumeMove};
+use swarm_types::volume::VolumeMove;
 
 use super::advice::{minute, state};
 use super::cache;
@@ -34,8 +34,6 @@ pub struct Needs {
     encrypted: bool,
     /// Names of the network configs that the node must have.
     configs: Vec<String>,
-    /// Container level that the node's daemon must support.
-    level: u32,
     /// True if the node's settings must allow tasks that access the host.
     host_access: bool,
     /// Volumes whose data is stored on nodes.
@@ -78,7 +76,6 @@ enum Tie {
 pub static NONE: Needs = Needs {
     encrypted: false,
     configs: Vec::new(),
-    level: 0,
     host_access: false,
     volumes: Vec::new(),
     directories: Directories::NONE,
@@ -116,15 +113,10 @@ impl Needs {
     fn read(view: &View, spec: &TaskSpec, owner: Owner<'_>, is_global: bool) -> Needs {
         let container = &spec.container;
         let mut needs = Needs {
-            level: crate::task::rules::needed_level(spec),
             host_access: container.needs_privileges(),
             volumes: volume_needs(view, spec, owner, is_global),
             ..NONE.clone()
         };
-        let mut known = needs.volumes.iter().filter_map(|volume| view.volume_by_name(&volume.name));
-        if known.any(|volume| volume.spec.needs_reflinks(false)) {
-            needs.level = needs.level.max(volume::snapshot::LEVEL);
-        }
         let ingress = if spec.gateway { view.ingress_network() } else { None };
         let on = spec.networks.iter().filter_map(|a| view.network(&a.network)).chain(ingress);
         for network in on {
@@ -145,9 +137,6 @@ impl Needs {
         if let Some(name) = self.configs.iter().find(|name| !description.network.configs.contains_key(*name))
         {
             return Some(FilterReason::NetworkConfig(name.clone()));
-        }
-        if self.level > description.container_level {
-            return Some(FilterReason::Outdated(description.engine_version.clone()));
         }
         if self.host_access && !description.allows_host_access {
             return Some(FilterReason::HostAccess);

@@ -22,10 +22,7 @@ pub(super) fn concerns_volumes(event: &Event) -> bool {
 fn changes_directories(event: &Event) -> bool {
     match (event.before(), event.now()) {
         (Some(Object::Cluster(old)), Some(Object::Cluster(new))) => old.directories != new.directories,
-        (Some(Object::Node(old)), Some(Object::Node(new))) => {
-            old.directories != new.directories
-                || old.description.container_level != new.description.container_level
-        }
+        (Some(Object::Node(old)), Some(Object::Node(new))) => old.directories != new.directories,
         (Some(Object::Service(old)), Some(Object::Service(new))) => old.spec.mode != new.spec.mode,
         _ => matches!(event.latest(), Object::Node(_)),
     }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use swarm_types::meta::{Labels, STACK_LABEL};
 use swarm_types::node::Role;
 use swarm_types::service::Service;
-use swarm_types::stack::{LEVEL, Stack};
+use swarm_types::stack::Stack;
 
 use crate::store::View;
 
@@ -33,7 +33,8 @@ pub use released::last_shown_by_services;
 pub fn keeps_deploys(view: &View) -> bool {
     let mut managers =
         view.nodes().filter(|node| node.role == Role::Manager || node.spec.role == Role::Manager);
-    view.stacks().next().is_some() || managers.all(|node| node.description.container_level >= LEVEL)
+    view.stacks().next().is_some()
+        || managers.all(|node| node.description.version >= swarm_types::version::Version::FIRST)
 }
 
 /// Returns the record of a stack; none if it has none, or another client has removed all of its services.

@@ -102,7 +102,7 @@ fn is_withdrawn(deploy: &Deploy, member: &DeployedService, service: &Service) ->
 pub(super) fn has_worked(view: &View, deploy: &Deploy) -> bool {
     let works = |member: &DeployedService| {
         view.service(&member.id).is_none_or(|service| {
-            let versions = history::list(view, service).unwrap_or_default();
+            let versions = history::list(view, service);
             !is_withdrawn(deploy, member, service) && versions.last().is_some_and(|last| !last.is_unproven)
         })
     };

@@ -140,8 +140,7 @@ pub(super) fn note_removal(before: &View, stack: &mut Stack, removal: Removal) {
 /// Returns a service as it was after the deploy `good`; none if it did not run then. `number`: the deploy that removes it.
 fn as_at(view: &View, id: &ServiceId, good: u64, number: u64) -> Option<RemovedService> {
     let stored = view.service(id).filter(|service| !service.is_unreleased())?;
-    let service =
-        Service { versions: history::list(view, stored).unwrap_or_default(), ..Service::clone(stored) };
+    let service = Service { versions: history::list(view, stored), ..Service::clone(stored) };
     let spec = match service.spec.revision() <= good {
         true => &service.spec,
         false if service.is_newer_than(good) => return None,

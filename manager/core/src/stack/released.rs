@@ -44,10 +44,8 @@ pub(super) fn last_deploy(view: &View, stack: &str) -> u64 {
 pub(super) fn adopt(view: &View, intent: &Intent) -> Stack {
     let name = &intent.stack;
     let stack = Stack { id: Stack::id_of(name), name: name.clone(), ..Stack::default() };
-    let judged = |stored: &Arc<Service>| Service {
-        versions: history::list(view, stored).unwrap_or_default(),
-        ..Service::clone(stored)
-    };
+    let judged =
+        |stored: &Arc<Service>| Service { versions: history::list(view, stored), ..Service::clone(stored) };
     let services: Vec<Service> = services_of(view, name).map(judged).collect();
     let good = released::last_good(&Vec::from_iter(&services), intent.number, number_in_config(view, name));
     let inherited = intent.inherited.iter().filter(|one| one.deploy > good);

@@ -13,7 +13,7 @@ use swarm_types::service::{Dependency, ServiceSpec};
 use swarm_types::stack::DeployState::{self, Failed, Running, Succeeded, Superseded, Undone};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_types::testing::{self, service};
+use swarm_types::testing::service;
 
 use super::control::{Action, Intent, Request, apply};
 use super::*;
@@ -287,16 +287,6 @@ fn the_record_goes_with_the_last_service() {
     assert_eq!(last_deploy(&world.view(), "shop"), 0);
     world.passes();
     assert_eq!(world.view().stacks().count(), 0);
-}
-
-#[test]
-fn nothing_is_recorded_until_every_manager_is_known_to_read_it() {
-    for (level, keeps) in [(0, false), (LEVEL - 1, false), (LEVEL, true)] {
-        let (mut world, mut manager) = (Testbed::new(&["a"]), testing::manager("m"));
-        manager.description.container_level = level;
-        world.node(manager);
-        assert_eq!(begin(&mut world, &["web w:1"]).err(), (!keeps).then_some(Denied::OutOfSequence));
-    }
 }
 
 #[test]

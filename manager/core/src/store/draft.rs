@@ -39,7 +39,7 @@ pub struct Draft {
     /// Object before each change.
     before: Vec<Option<Object>>,
     requires: BTreeSet<Key>,
-    level_for_stack_user: Option<u32>,
+    is_by_stack_user: bool,
     /// True inside [`crate::service::consequence::with_consequences`].
     pub(crate) defers_consequences: bool,
 }
@@ -73,18 +73,17 @@ impl Draft {
             changes: Vec::new(),
             before: Vec::new(),
             requires: BTreeSet::new(),
-            level_for_stack_user: None,
+            is_by_stack_user: false,
             defers_consequences: false,
         }
     }
-    /// Marks the draft as that of a user who is limited to stacks: see [`crate::control::stack_limit`]. `level` is the feature
-    /// level of the cluster.
-    pub fn set_by_stack_user(&mut self, level: u32) {
-        self.level_for_stack_user = Some(level);
+    /// Marks the draft as that of a user who is limited to stacks: see [`crate::control::stack_limit`].
+    pub fn set_by_stack_user(&mut self) {
+        self.is_by_stack_user = true;
     }
-    /// Returns the level of [`Draft::set_by_stack_user`]; none for other users.
-    pub fn level_for_stack_user(&self) -> Option<u32> {
-        self.level_for_stack_user
+    /// True after [`Draft::set_by_stack_user`].
+    pub fn is_by_stack_user(&self) -> bool {
+        self.is_by_stack_user
     }
     /// Returns the timestamp of the draft's changes.
     pub fn now(&self) -> Timestamp {

@@ -8,12 +8,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use swarm_types::container::MountKind;
-use swarm_types::network::port_source;
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::task::policy::{RestartCondition, RestartPolicy};
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Attempt, Task, TaskSpec};
+use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
 
 use crate::node::absence::{NODE_DOWN, SHUTTING_DOWN, has_left};
@@ -96,21 +94,11 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
         Some(Unfit::Drained)
     } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
         Some(Unfit::Constraints)
-    } else if node.description.container_level >= port_source::LEVEL && has_closed_port(task) {
+    } else if has_closed_port(task) {
         Some(Unfit::ClosedPort)
     } else {
         None
     }
-}
-
-/// Returns the feature level that a node needs for a task, including mount options and host names, which older nodes ignore.
-pub(crate) fn needed_level(spec: &TaskSpec) -> u32 {
-    let of_mounts = spec.container.mounts.iter().map(|mount| match &mount.kind {
-        MountKind::Tmpfs { options, .. } if !options.is_empty() => 2,
-        MountKind::Bind { writable_below, .. } => u32::from(*writable_below),
-        MountKind::Tmpfs { .. } | MountKind::Volume(_) => 0,
-    });
-    of_mounts.fold(spec.level().max(u32::from(!spec.container.hosts.is_empty())), u32::max)
 }
 
 /// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
@@ -224,20 +212,18 @@ mod tests {
     #[test]
     fn a_port_that_an_old_node_has_closed_is_reopened_after_its_upgrade() {
         let port = Port { target: 80, published: 8100, is_restricted: true, ..Port::default() };
-        let why = |reported: Port, level: u32, condition: RestartCondition| {
+        let why = |reported: Port, condition: RestartCondition| {
             let restart = RestartPolicy { condition, ..RestartPolicy::default() };
             let spec = Arc::new(TaskSpec { host_ports: vec![port], restart, ..TaskSpec::default() });
             let mut task = Task { spec, ..Task::default() };
             task.status.container =
                 Some(ContainerStatus { ports: vec![reported], ..ContainerStatus::default() });
-            let mut node = swarm_types::testing::node("w1");
-            node.description.container_level = level;
+            let node = swarm_types::testing::node("w1");
             unfit(&task, Some(&node))
         };
-        assert_eq!(why(Port::default(), 3, RestartCondition::Any), Some(Unfit::ClosedPort));
-        assert_eq!(why(Port::default(), 2, RestartCondition::Any), None, "not upgraded yet");
-        assert_eq!(why(Port::default(), 3, RestartCondition::None), None, "it would not be replaced");
-        assert_eq!(why(port, 3, RestartCondition::Any), None);
+        assert_eq!(why(Port::default(), RestartCondition::Any), Some(Unfit::ClosedPort));
+        assert_eq!(why(Port::default(), RestartCondition::None), None, "it would not be replaced");
+        assert_eq!(why(port, RestartCondition::Any), None);
     }
 
     #[test]
@@ -259,19 +245,5 @@ mod tests {
         assert_eq!(counts(2, 0, &[10, 20, 1000]), [Some(1), Some(2), None]);
         assert_eq!(counts(2, 30, &[10, 20, 1000]), [Some(1), Some(2), Some(1)], "the window is over");
         assert_eq!(counts(2, 1, &[10, 15, 20]), [Some(1), Some(2), None], "shorter than the delay of 5 s");
-    }
-
-    #[test]
-    fn tmpfs_options_need_a_node_that_applies_them() {
-        for (options, level) in [(vec![], 0), (vec!["exec".to_owned()], 2)] {
-            let mut spec = TaskSpec::default();
-            spec.container.mounts.push(swarm_types::container::Mount {
-                kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options },
-                source: String::new(),
-                target: "/x".into(),
-                read_only: false,
-            });
-            assert_eq!(needed_level(&spec), level);
-        }
     }
 }

@@ -18,9 +18,6 @@ use swarm_types::template;
 use super::control::users;
 use crate::store::View;
 
-/// Level of nodes that report the volumes of images.
-const REPORT_LEVEL: u32 = 6;
-
 fn reported(task: &Task) -> &[String] {
     task.status.container.as_ref().map_or(&[], |container| &container.image_volumes)
 }
@@ -42,13 +39,10 @@ fn unmounted<'a>(
 }
 
 /// Returns why the replacement of a running task may lose data that its spec does not show.
-pub(crate) fn risk(view: &View, task: &Task) -> Option<&'static str> {
-    if unmounted(&task.spec, reported(task)).next().is_some() {
-        return Some("its image declares a volume, whose data a move would discard");
-    }
-    let is_unknown =
-        view.node(&task.node).is_some_and(|node| node.description.container_level < REPORT_LEVEL);
-    is_unknown.then_some("a task is on a node before 0.5.0, which does not report anonymous volumes")
+pub(crate) fn risk(task: &Task) -> Option<&'static str> {
+    unmounted(&task.spec, reported(task))
+        .next()
+        .map(|_| "its image declares a volume, whose data a move would discard")
 }
 
 /// Returns the paths that hide a part of a named volume, each with that volume's mount.

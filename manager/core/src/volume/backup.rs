@@ -23,15 +23,12 @@ use swarm_types::valid;
 use swarm_types::volume::backup::{BackupPolicy, PolicyChange, VolumeBackups};
 use swarm_types::volume::{LOCAL, MoveStep, Purpose, Volume, VolumeCopy, VolumeMove, VolumeSpec};
 
-use crate::control::{Denied, all_managers_know};
+use crate::control::Denied;
 use crate::store::{Draft, View};
 use crate::volume::control::{id_of, on_nodes, users};
 use crate::volume::moving::{choose, free_node, services_allow};
 use crate::volume::standby::failover::has_failed_over;
 pub use target::{ensure_password, set_target};
-
-/// Level of the first managers that have backups of volumes.
-const LEVEL: u32 = 2;
 
 /// Most copies of a volume that are recorded.
 const MOST_COPIES: usize = 2000;
@@ -51,7 +48,7 @@ fn own(draft: &Draft, id: &VolumeId) -> Result<Volume, Denied> {
 /// Sets how a volume is saved.
 ///
 /// # Errors
-/// Fails if there is no such volume, its data is not on nodes, or a manager is too old.
+/// Fails if there is no such volume, its data is not on nodes.
 pub fn set_policy(draft: &mut Draft, id: &VolumeId, policy: BackupPolicy) -> Result<(), Denied> {
     let volume = draft.volume(id).cloned().ok_or_else(|| Denied::not_found("volume", id))?;
     if volume.spec.backup.as_ref() == Some(&policy) {
@@ -273,7 +270,6 @@ pub fn begin_restore(
     must_be_new: bool,
 ) -> Result<Restore, Denied> {
     valid::volume_name(name)?;
-    all_managers_know(draft, LEVEL)?;
     let known = draft.volume_by_name(name).map(|volume| volume.id);
     let mut volume = match known {
         Some(_) if must_be_new => {

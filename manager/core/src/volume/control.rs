@@ -95,7 +95,7 @@ fn differs(draft: &Draft, there: &VolumeSpec) -> String {
     };
     let options: Vec<String> = there.options.iter().map(shown).collect();
     // The volume may belong to another stack.
-    let has = if draft.level_for_stack_user().is_some() {
+    let has = if draft.is_by_stack_user() {
         "other options".to_owned()
     } else if options.is_empty() {
         "no options".to_owned()

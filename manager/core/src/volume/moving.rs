@@ -23,7 +23,6 @@ use std::time::Duration;
 use swarm_types::id::{NodeId, SnapshotId, VolumeId};
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::time::Timestamp;
-use swarm_types::volume::snapshot::LEVEL;
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeCopy, VolumeMove};
 
 use crate::control::Denied;
@@ -130,15 +129,9 @@ pub fn may_be_unrecorded(view: &View, volume: &Volume, node: &NodeId) -> bool {
     !restored_at.is_zero() && volume.copies.get(node).is_none_or(|copy| copy.started_at < restored_at)
 }
 
-/// Fails if the node would drop the volume's settings, or has data that a move would destroy.
+/// Fails if the node has data that a move would destroy.
 fn node_accepts(view: &View, volume: &Volume, to: &NodeId) -> Result<(), Denied> {
     let (name, node) = (&volume.spec.annotations.name, view.node_name(to));
-    if needs_reflinks(view, volume) && view.node(to).is_some_and(|to| to.description.container_level < LEVEL)
-    {
-        return Err(Denied::Precondition(format!(
-            "volume {name} has snapshots, which the swarmd of node {node} does not support: upgrade it"
-        )));
-    }
     if volume.failovers.get(to).is_some_and(|failover| failover.kept_as.is_none()) {
         return Err(Denied::Precondition(format!(
             "node {node} has data of volume {name} from before a failover, which has not been set aside \

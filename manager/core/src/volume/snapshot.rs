@@ -11,10 +11,10 @@ use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
-use swarm_types::volume::snapshot::{LEVEL, SnapshotKind, VolumeSnapshot};
+use swarm_types::volume::snapshot::{SnapshotKind, VolumeSnapshot};
 use swarm_types::volume::{MoveStep, Purpose, Volume, VolumeMove};
 
-use crate::control::{Denied, all_managers_know, resolve};
+use crate::control::{Denied, resolve};
 use crate::store::View;
 
 /// A snapshot and the node that has it.
@@ -29,12 +29,6 @@ pub fn check_node(view: &View, id: &NodeId) -> Result<(), String> {
     let Some(node) = view.node(id) else { return Err(format!("node {name} was removed from the cluster")) };
     if node.status.state != NodeState::Ready {
         return Err(format!("node {name} is not ready"));
-    }
-    if node.description.container_level < LEVEL {
-        let version = &node.description.engine_version;
-        return Err(format!(
-            "node {name} runs swarmd {version}, which does not support snapshots: upgrade it"
-        ));
     }
     Ok(())
 }
@@ -66,12 +60,11 @@ pub fn source(view: &View, volume: &Volume) -> Result<NodeId, String> {
 /// Returns the names of volumes by the node that takes their snapshots.
 ///
 /// # Errors
-/// Fails if there are none, one does not exist or can have no snapshot now, or a manager is too old.
+/// Fails if there are none, one does not exist or can have no snapshot now.
 pub fn sources(view: &View, references: &[String]) -> Result<BTreeMap<NodeId, Vec<String>>, Denied> {
     if references.is_empty() {
         return Err(Denied::Unsupported("specify at least one volume"));
     }
-    all_managers_know(view, LEVEL)?;
     let mut by_node: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
     for reference in references {
         let volume = resolve::volume(view, reference)?;
@@ -88,8 +81,8 @@ pub fn sources(view: &View, references: &[String]) -> Result<BTreeMap<NodeId, Ve
 /// Returns the nodes that may have snapshots of a volume: these stay where they are when it moves.
 pub fn holders(view: &View, volume: &Volume) -> BTreeSet<NodeId> {
     let known = volume.nodes.iter().chain(volume.copies.keys()).chain(volume.failovers.keys());
-    let supports = |id: &NodeId| view.node(id).is_some_and(|node| node.description.container_level >= LEVEL);
-    known.copied().filter(supports).collect()
+    let is_member = |id: &NodeId| view.node(id).is_some();
+    known.copied().filter(is_member).collect()
 }
 
 /// Returns the other volumes of the tasks that would start again after a restore of this volume, each with its service.
@@ -220,11 +213,11 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_needs_data_on_a_ready_node_of_this_release() {
+    fn a_snapshot_needs_data_on_a_ready_node() {
         let mut draft = Draft::new(View::default(), Timestamp(1));
-        let (mut old, mut down) = (testing::node("old"), testing::node("down"));
-        (old.description.container_level, down.status.state) = (LEVEL - 1, NodeState::Down);
-        for node in [testing::node("w1"), old, down] {
+        let mut down = testing::node("down");
+        down.status.state = NodeState::Down;
+        for node in [testing::node("w1"), down] {
             draft.put_node(node);
         }
         let on = |node: &str| {
@@ -233,7 +226,6 @@ mod tests {
         };
         assert_eq!(source(&draft, &on("w1")), Ok(NodeId::new("w1")));
         for (volume, why) in [
-            (on("old"), "upgrade it"),
             (on("down"), "not ready"),
             (on("gone"), "was removed"),
             (Volume::default(), "no data yet"),

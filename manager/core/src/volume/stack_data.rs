@@ -18,10 +18,10 @@ use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::{DeployState, Stack};
 use swarm_types::task::volume::mounts_of;
 use swarm_types::volume::Volume;
-use swarm_types::volume::snapshot::{DeploySnapshot, LEVEL};
+use swarm_types::volume::snapshot::DeploySnapshot;
 
 use crate::control::apply::Command;
-use crate::control::{Denied, all_managers_know, resolve};
+use crate::control::{Denied, resolve};
 use crate::stack;
 use crate::store::{Draft, Key, View};
 
@@ -103,13 +103,9 @@ pub fn is_requested(view: &View, deploy: &Deploy) -> bool {
     deploy.volumes.iter().any(|volume| crate::volume::moving::needs_reflinks(view, volume))
 }
 
-/// Returns the deploys in a draft: the stacks that get a higher number. A rollback is none. Returns none while a manager is
-/// too old to store their records.
+/// Returns the deploys in a draft: the stacks that get a higher number. A rollback is none.
 pub fn deploys(draft: &Draft) -> Vec<Deploy> {
     let base = draft.base();
-    if all_managers_know(base, LEVEL).is_err() {
-        return Vec::new();
-    }
     let mut changed: BTreeSet<&String> = BTreeSet::new();
     let mut replacing: BTreeSet<&String> = BTreeSet::new();
     for change in draft.changes() {

@@ -68,10 +68,7 @@ pub fn restored_at(view: &View, now: Timestamp) -> Option<Timestamp> {
 impl Survey {
     /// Returns the ready nodes that have not reported.
     pub fn unreported(&self, view: &View) -> Vec<NodeId> {
-        // Nodes of the first release have no volumes.
-        let ready = view
-            .nodes()
-            .filter(|node| node.status.state == NodeState::Ready && node.description.container_level > 0);
+        let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready);
         ready.map(|node| node.id).filter(|node| !self.reports.contains_key(node)).collect()
     }
 

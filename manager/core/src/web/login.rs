@@ -74,6 +74,7 @@ pub fn invite(
     rights: &Rights,
     ttl: Duration,
 ) -> Result<(Timestamp, Vec<String>), Denied> {
+    grant::check_version(draft, rights)?;
     if !is_invited_name(user) {
         return Err(Denied::Unsupported("a user's name has at most 100 characters: a-z, 0-9 and `-_.+@`"));
     }

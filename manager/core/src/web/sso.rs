@@ -85,6 +85,9 @@ pub fn set(draft: &mut Draft, provider: Option<&Provider>) -> Result<usize, Deni
     let meaning =
         |one: &Provider| Provider { client_secret: String::new(), roots_pem: String::new(), ..one.clone() };
     let now = draft.now();
+    for rule in provider.iter().flat_map(|one| &one.rules) {
+        crate::control::host_limit::grant::check_version(draft, &rule.rights)?;
+    }
     end_suspension(draft)?;
     change(draft, |web| {
         let old = std::mem::replace(&mut web.provider, provider.cloned());

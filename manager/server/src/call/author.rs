@@ -146,11 +146,8 @@ fn identify(request: &mut Request, view: &View, own: &NodeId) -> Author {
 
 /// Returns the author of a call that `manager` has forwarded.
 fn forwarded(request: &Request, view: &View, manager: &NodeId) -> Author {
-    // A former release passes on whatever its client has put into the header.
-    let is_trusted =
-        view.node(manager).is_some_and(|node| node.description.container_level >= history::LEVEL);
     let bytes = request.headers().get(HEADER).and_then(|text| hex::decode(text.as_bytes()).ok());
-    if let Some(author) = bytes.filter(|_| is_trusted).and_then(|bytes| v1::Author::decode(&bytes[..]).ok()) {
+    if let Some(author) = bytes.and_then(|bytes| v1::Author::decode(&bytes[..]).ok()) {
         return author.into();
     }
     let user = request.headers().get(USER).and_then(|user| user.to_str().ok()).unwrap_or_default();
@@ -180,11 +177,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_header_of_an_upgraded_manager_counts() {
+    fn only_the_header_of_a_manager_counts() {
         let mut view = Draft::new(View::default(), Timestamp(1));
-        let mut old = testing::manager("old");
-        old.description.container_level = history::LEVEL - 1;
-        view.put_node(old);
         view.put_node(testing::manager("m2"));
         let mut request = Request::new(Body::empty());
         request.headers_mut().insert(USER, HeaderValue::from_static("forged"));
@@ -198,7 +192,6 @@ mod tests {
         assert_eq!(from(remote(Role::Manager, "m2")), "jürgen@m1");
         assert_eq!(from(remote(Role::Admin, "alice")), "alice@127.0.0.9");
         assert_eq!(from(remote(Role::Manager, "m2")), "alice@127.0.0.9");
-        assert_eq!(from(remote(Role::Manager, "old")), "@via old");
         assert_eq!(from(remote(Role::Worker, "w1")), "@127.0.0.9");
     }
 

@@ -99,7 +99,7 @@ pub(crate) fn confine(draft: &mut Draft, rights: &Rights) -> Result<(), String> 
 pub(crate) fn draft(state: &ClusterState, now: Timestamp) -> Draft {
     let mut draft = Draft::new(state.view(), now);
     if stacks().is_some() {
-        draft.set_by_stack_user(state.level());
+        draft.set_by_stack_user();
     }
     draft
 }

@@ -10,17 +10,17 @@ use swarm_identity::server_certificate::ServerCertificate;
 use swarm_identity::token::JoinToken;
 use swarm_manager_core::control::{self, cluster::Joining};
 use swarm_manager_core::domain::certificate;
-use swarm_manager_core::node::promotion::set_role;
+use swarm_manager_core::version;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
 use swarm_types::domain::certificate_end;
 use swarm_types::id::{DataId, NodeId, from_digest};
 use swarm_types::node::{Node, Role};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 use tonic::{Request, Response, Status};
 
 use crate::call::peer::Peer;
-use crate::level::first_role;
 use crate::shared::Shared;
 
 /// Implements [`v1::ca_server::Ca`].
@@ -213,11 +213,16 @@ impl v1::ca_server::Ca for CaApi {
         let remote = request.extensions().get::<Peer>().and_then(|peer| peer.remote);
         let request = request.into_inner();
         let cluster = self.cluster()?;
-        let wanted = role_of(&cluster, &request.token)?;
-        let role = match wanted {
-            Role::Manager => first_role(&self.shared.state.view(), self.shared.state.level(), request.level)?,
-            Role::Worker => Role::Worker,
-        };
+        let role = role_of(&cluster, &request.token)?;
+        let (reported, needed) = (Version(request.level), self.shared.state.version());
+        if reported < needed {
+            return Err(Status::failed_precondition(format!(
+                "this node runs swarmd {reported}, but the cluster needs {needed}: install it first"
+            )));
+        }
+        if role == Role::Manager {
+            version::admit_manager("this node", reported).map_err(|e| crate::call::status::denied(&e))?;
+        }
         let availability = v1::Availability::try_from(request.availability)
             .map_err(|e| Status::invalid_argument(format!("availability: {e}")))?;
         // The id is derived from the key: a node that repeats its request because the answer was lost, here or at
@@ -230,16 +235,9 @@ impl v1::ca_server::Ca for CaApi {
         let grant = Grant { node: id, role: cert_role(role), cluster: cluster.id, ttl, addr };
         let cert_pem = crate::certificate::rotation::issue(&cluster, &request.csr, &grant, now)?;
         let volumes = request.volumes.into_iter().map(Into::into).collect();
-        let joining = Joining {
-            node: id,
-            role: wanted,
-            availability: availability.into(),
-            addr: String::new(),
-            volumes,
-        };
-        self.shared
-            .write(|draft, _| control::cluster::join(draft, &joining).map(|()| set_role(draft, &id, role)))
-            .await?;
+        let joining =
+            Joining { node: id, role, availability: availability.into(), addr: String::new(), volumes };
+        self.shared.write(|draft, _| control::cluster::join(draft, &joining)).await?;
         tracing::info!(node.id = %id, node.role = role.as_str(), "node joined the cluster");
         Ok(Response::new(v1::JoinClusterResponse {
             node_id: id.to_string(),

@@ -16,7 +16,7 @@ use swarm_types::id::SnapshotId;
 use tonic::Status;
 use v1::cluster_change::Change;
 
-use super::service::keep_newer_fields;
+use super::service::check_sender;
 use super::{released_stack, stack};
 use crate::call::status::malformed;
 use crate::domain::certificate::check_own;
@@ -140,10 +140,13 @@ fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
             put_labels: c.put_labels,
             remove_labels: c.remove_labels,
         },
-        Change::CreateService(c) => Command::CreateService(service(c.spec)?),
-        Change::UpdateService(mut c) => {
+        Change::CreateService(c) => {
+            swarm_proto::stamps::check_creation(c.spec.as_ref().map_or(0, |spec| spec.sender_level))?;
+            Command::CreateService(service(c.spec)?)
+        }
+        Change::UpdateService(c) => {
             let id = c.service_id.parse().map_err(|_| Status::invalid_argument("service_id: malformed"))?;
-            keep_newer_fields(view, &id, c.spec.as_mut().filter(|_| !c.rollback))?;
+            check_sender(view, &id, c.spec.as_ref().filter(|_| !c.rollback))?;
             match c.rollback {
                 true => Command::RollBackService {
                     id,

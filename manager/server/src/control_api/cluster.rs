@@ -6,7 +6,6 @@ use swarm_identity::file_key::FileKey;
 use swarm_identity::token::JoinToken;
 use swarm_manager_core::control;
 use swarm_manager_core::store::View;
-use swarm_proto::level::released_clients::complete_cluster;
 use swarm_proto::v1;
 use swarm_types::cluster::{Cluster, ClusterSpec};
 use swarm_types::id::NodeId;
@@ -25,7 +24,7 @@ pub(super) fn get(shared: &Shared, view: &View) -> Result<v1::GetClusterResponse
     Ok(v1::GetClusterResponse {
         cluster,
         lists_admin_certificates: true,
-        level: Some(shared.state.describe_level()),
+        level: Some(shared.state.describe_version()),
     })
 }
 
@@ -35,13 +34,13 @@ pub(super) async fn update(
 ) -> Result<v1::UpdateClusterResponse, Status> {
     shared.barrier().await?;
     let cluster = current(&shared.state.view())?.clone();
-    if let Some(sent) = &mut request.spec {
-        complete_cluster(&(&cluster.spec).into(), sent).map_err(Status::failed_precondition)?;
+    if let Some(sent) = &request.spec {
+        let shown = v1::Cluster::public(&cluster).spec.unwrap_or_default();
+        swarm_proto::stamps::check_update("ClusterSpec", &shown, sent.sender_level)?;
     }
     if let Some(spec) = request.spec.as_mut().filter(|spec| spec.published_ports.is_empty()) {
         spec.published_ports = cluster.spec.published_ports.as_str().into();
     }
-    // A client of a release without this setting must not turn it off.
     let autolock = request.spec.as_ref().and_then(|spec| spec.autolock).unwrap_or(cluster.spec.autolock);
     let spec: Option<ClusterSpec> = request.spec.map(TryInto::try_into).transpose().map_err(malformed)?;
     let spec = spec.map(|spec| ClusterSpec { autolock, ..spec });

@@ -63,7 +63,6 @@ pub(super) async fn run(
     }
     let (view, now, seed) = (shared.state.view(), shared.now(), shared.new_seed());
     let caller = Caller {
-        level: shared.state.level(),
         stacks: user_rights::stacks(),
         confinement: user_rights::confinement(),
         is_web_login: crate::call::author::is_web_login(),
@@ -99,8 +98,6 @@ pub(super) async fn on_thread<T: Send + 'static>(
 
 /// What a dry run needs to know of its call.
 struct Caller {
-    /// Feature level of the cluster.
-    level: u32,
     /// Rights of a user who is limited to stacks.
     stacks: Option<Rights>,
     /// Rights of a user whose changes are checked.
@@ -123,7 +120,7 @@ impl Caller {
     ) -> Result<Vec<String>, Denied> {
         let Some(rights) = &self.confinement else { return write(draft, context, command) };
         if self.stacks.is_some() {
-            draft.set_by_stack_user(self.level);
+            draft.set_by_stack_user();
         }
         let warnings = write(draft, context, command)?;
         user_rights::confine(draft, rights).map(|()| warnings).map_err(Denied::Precondition)
@@ -168,8 +165,7 @@ fn simulate(
     may_continue: &dyn Fn() -> bool,
 ) -> Result<v1::DryRunResponse, Status> {
     let mut response = v1::DryRunResponse::default();
-    let (level, mut visible) = (caller.level, BTreeSet::new());
-    let (mut follows_move, mut reached) = (false, level);
+    let (mut visible, mut follows_move) = (BTreeSet::new(), false);
     for command in commands {
         // The call of a move returns only when the move has ended.
         if std::mem::replace(&mut follows_move, matches!(command, Command::MoveVolume(_))) {
@@ -192,14 +188,10 @@ fn simulate(
             response.changes.extend(caller.changes(draft));
             let own = draft.services().chain(draft.base().services()).filter(|service| caller.sees(service));
             visible.extend(own.map(|service| service.spec.annotations.name.clone()));
-            if !crate::level::is_expected(draft) {
-                reached = reached.max(crate::level::after_changes(draft));
-            }
-            crate::level::check_changes(draft, level).map(|()| warnings)
+            Ok(warnings)
         });
         response.warnings.extend(warnings.map_err(|e| denied(&e))?);
     }
-    response.warnings.extend((reached > level).then(|| swarm_proto::level::raise_warning(reached)));
     let forecast = run.finish(may_continue);
     // The steps include the changes of other services that are in progress.
     let sees = |service: &str| caller.stacks.is_none() || visible.contains(service);

@@ -5,14 +5,12 @@ use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use tonic::Status;
 
-use crate::call::status::denied;
-
 pub(super) fn get(
     view: &View,
     request: &v1::GetServiceHistoryRequest,
 ) -> Result<v1::GetServiceHistoryResponse, Status> {
     let service = super::service::resolve(view, &request.reference)?;
-    let versions = history::list(view, service).map_err(|e| denied(&e))?;
+    let versions = history::list(view, service);
     let entries = versions.iter().map(|version| v1::ServiceVersionEntry {
         version: Some(version.as_ref().into()),
         missing: history::missing(view, &version.spec),

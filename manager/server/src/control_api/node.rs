@@ -98,9 +98,6 @@ pub(super) async fn update(
     };
     let version = request.version;
     let before = shared.state.view();
-    if let Some(node) = before.node(&id).filter(|_| spec.role == Role::Manager) {
-        crate::level::check_promotion(node, shared.state.level())?;
-    }
     let is_drained = |view: &View| view.node(&id).is_some_and(|n| n.spec.availability == Availability::Drain);
     let is_drain = !is_drained(&before) && spec.availability == Availability::Drain;
     // In the same transaction as the drain, so that no task is stopped for a switchover that cannot succeed.

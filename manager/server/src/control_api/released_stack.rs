@@ -13,7 +13,7 @@ use swarm_proto::v1;
 use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
 use swarm_types::meta::{Annotations, Labels, REVISION_LABEL, STACK_LABEL, revision};
 use swarm_types::stack::released::{RESTORED_LABEL, removal_record};
-use swarm_types::stack::{DeployState, LEVEL, RemovedService, Stack};
+use swarm_types::stack::{DeployState, RemovedService, Stack};
 use v1::cluster_change::Change;
 
 /// Returns the intent of a request, also if it has `named` none. Takes the change of a config out of it if a record replaces that.
@@ -41,7 +41,8 @@ pub(super) fn translate(
 /// False until a newer client has deployed to an upgraded cluster. The first record raises its feature level permanently, and most
 /// of these clients would not show the warning.
 fn may_record(view: &View) -> bool {
-    let is_new = view.cluster().is_some_and(|cluster| cluster.founder_level >= LEVEL);
+    let is_new =
+        view.cluster().is_some_and(|cluster| cluster.version >= swarm_types::version::Version::FIRST);
     keeps_deploys(view) && (is_new || view.stacks().next().is_some())
 }
 

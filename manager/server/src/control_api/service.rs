@@ -9,7 +9,7 @@ use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::{control, job, volume};
-use swarm_proto::level::released_clients;
+use swarm_proto::stamps;
 use swarm_proto::v1;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::service::{Mode, Service, ServiceSpec};
@@ -30,6 +30,7 @@ pub(super) fn resolve<'a>(view: &'a View, reference: &'a str) -> Result<&'a Arc<
 
 fn spec_in(spec: Option<v1::ServiceSpec>) -> Result<ServiceSpec, Status> {
     let spec = spec.ok_or_else(|| Status::invalid_argument("spec: missing"))?;
+    stamps::check_creation(spec.sender_level)?;
     spec.try_into().map_err(malformed)
 }
 
@@ -79,9 +80,8 @@ pub(super) async fn update(
             })
             .await?
     } else {
-        let mut spec = request.spec;
-        keep_newer_fields(&shared.state.view(), &id, spec.as_mut())?;
-        let spec = spec_in(spec)?;
+        check_sender(&shared.state.view(), &id, request.spec.as_ref())?;
+        let spec = spec_in(request.spec)?;
         check_own(shared, &spec.certificates)?;
         shared
             .write(|draft, _| {
@@ -102,17 +102,16 @@ pub(super) async fn update(
     Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings })
 }
 
-/// Adds the settings of a service that are newer than the client, which has read the spec without them. If they change at
-/// this moment, the client's version is outdated.
-pub(super) fn keep_newer_fields(
+/// Refuses an update by a client that has read the spec without its newer settings. If they are added at this moment, the client's
+/// version is outdated.
+pub(super) fn check_sender(
     view: &View,
     id: &ServiceId,
-    sent: Option<&mut v1::ServiceSpec>,
+    sent: Option<&v1::ServiceSpec>,
 ) -> Result<(), Status> {
     let (Some(sent), Some(stored)) = (sent, view.service(id)) else { return Ok(()) };
-    released_clients::complete_service(&(&stored.spec).into(), sent).map_err(|why| {
-        Status::failed_precondition(format!("service {}: {why}", stored.spec.annotations.name))
-    })
+    let specs = [&stored.spec, stored.newest_spec()].map(v1::ServiceSpec::from);
+    specs.iter().try_for_each(|spec| stamps::check_update("ServiceSpec", spec, sent.sender_level))
 }
 
 pub(super) async fn remove(
@@ -169,8 +168,8 @@ pub(crate) fn running(view: &View, service: &Arc<Service>) -> u64 {
 }
 
 fn entry(view: &View, silent: &BTreeSet<NodeId>, service: &Arc<Service>) -> v1::ServiceEntry {
-    let mut shown = service.as_ref().into();
-    released_clients::show_ports(&mut shown);
+    let mut shown = v1::Service::from(service.as_ref());
+    shown.show_ports();
     let volume_warnings = volume::anonymous::of_service(view, &service.id);
     v1::ServiceEntry { service: Some(shown), volume_warnings, ..counts(view, silent, service) }
 }

@@ -9,7 +9,6 @@ use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::volume::control::Choice;
 use swarm_manager_core::volume::standby::{self, Settings};
 use swarm_manager_core::{control, volume};
-use swarm_proto::level::released_clients::hide_schedule;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -88,9 +87,7 @@ pub(super) async fn update(
 }
 
 pub(super) fn list(view: &View) -> v1::ListVolumesResponse {
-    let mut volumes: Vec<_> = view.volumes().map(|volume| entry(view, volume)).collect();
-    volumes.iter_mut().flat_map(|entry| &mut entry.volume).for_each(hide_schedule);
-    v1::ListVolumesResponse { volumes }
+    v1::ListVolumesResponse { volumes: view.volumes().map(|volume| entry(view, volume)).collect() }
 }
 
 pub(super) fn get(view: &View, request: &v1::GetVolumeRequest) -> Result<v1::GetVolumeResponse, Status> {

@@ -108,12 +108,6 @@ impl Shared {
         let view = self.state.view();
         let known = view.node(&node).ok_or_else(|| Status::not_found(format!("node {node} not found")))?;
         let name = known.display_name().to_owned();
-        if known.description.container_level == 0 {
-            let version = &known.description.engine_version;
-            return Err(Status::unimplemented(format!(
-                "node {name} runs swarmd {version}, which cannot do this: upgrade it"
-            )));
-        }
         let Open { id, mut channel } = self.request_connection(node, is_shared).map_err(|_| {
             let state = if known.status.state == NodeState::Ready {
                 "not connected"

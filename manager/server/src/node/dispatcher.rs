@@ -8,11 +8,13 @@ use futures::{Stream, StreamExt};
 use swarm_manager_core::leader::{Input, SessionInput};
 use swarm_manager_core::node::dispatcher::duplicate::{Claim, PROBE_PERIOD, Verdict};
 use swarm_manager_core::node::dispatcher::limits::{self, TooLarge};
+use swarm_manager_core::version;
 use swarm_proto::{CHUNK_BYTES, COMMAND_METADATA, v1};
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::set::NetworkReport;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::TaskStatus;
+use swarm_types::version::too_old;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -86,6 +88,27 @@ impl DispatcherApi {
         ))
     }
 
+    /// Fails if the node is below the cluster version.
+    async fn check_version(&self, node: NodeId, description: &NodeDescription) -> Result<(), Status> {
+        let needed = self.shared.state.version();
+        if description.version >= needed {
+            return Ok(());
+        }
+        let why = too_old(&description.hostname, &description.engine_version, needed);
+        // A running node is not described by a copy of its machine.
+        if !self.shared.sessions.is_connected(&node) {
+            let note = self.shared.write(|draft, _| {
+                version::note_refused(draft, &node, description);
+                Ok(())
+            });
+            note.await?;
+        }
+        if self.shared.sessions.refuse(node, &why) {
+            tracing::warn!(node.id = %node, reason = why, "node rejected: it is below the cluster version");
+        }
+        Err(Status::failed_precondition(why))
+    }
+
     /// Returns the term in which this manager leads; an error if it does not.
     fn must_lead(&self) -> Result<u64, Status> {
         let leader = || self.shared.leader_addr().unwrap_or_default();
@@ -151,6 +174,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
             }
             return Err(refused);
         }
+        self.check_version(node, &description).await?;
         let instance = instance.chars().take(64).collect();
         self.admit(node, &Claim { instance, addr: addr.clone(), is_copy }).await?;
         // The node stops all tasks that are not in the first message of a session. A former leader that was suspended

@@ -22,8 +22,6 @@ pub(crate) enum Step {
     Role(RoleStep),
     /// The membership recorded at a node differs from that in the Raft group and must be updated.
     Note(NodeId, ManagerMembership),
-    /// The node is below the feature level of the cluster, and cannot be a manager.
-    Demote(NodeId),
 }
 
 /// Returns the members of the Raft group in the form that core needs.
@@ -68,13 +66,7 @@ pub(crate) fn next(shared: &Shared, view: &View, all_here: bool) -> Option<Step>
             return Some(Step::Note(member.node_id, noted));
         }
     }
-    if let Some(node) =
-        node::promotion::to_demote(view, shared.state.level(), &shared.node, swarm_proto::level::of_node)
-    {
-        return Some(Step::Demote(node));
-    }
-    let view = crate::level::without_early_promotions(view, shared.state.level());
-    node::promotion::next_step(&view, &members(shared), all_here).map(Step::Role)
+    node::promotion::next_step(view, &members(shared), all_here).map(Step::Role)
 }
 
 /// Performs a step. If it fails, [`next`] returns it again.
@@ -97,11 +89,6 @@ async fn try_perform(shared: &Shared, step: &Step) -> Result<(), tonic::Status> 
             shared
                 .write(|draft, _| Ok(node::promotion::set_membership(draft, node, membership.clone())))
                 .await?;
-            Ok(())
-        }
-        Step::Demote(node) => {
-            shared.write(|draft, _| Ok(node::promotion::demote(draft, node))).await?;
-            tracing::info!(node.id = %node, "node demoted: it is below the feature level of the cluster");
             Ok(())
         }
         Step::Role(RoleStep::SetRole(node, role)) => {

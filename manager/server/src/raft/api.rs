@@ -70,7 +70,7 @@ impl v1::raft_server::Raft for RaftApi {
                     batch.from
                 )));
             }
-            self.shared.check_level(&node, batch.level)?;
+            self.shared.check_version(&node, batch.level)?;
             self.shared.observe_clock(node, batch.from, batch.clock_ms);
             self.shared.metrics.record_log_sync(node, std::time::Duration::from_millis(batch.log_sync_ms));
             if let Some(leaderless) = batch.leaderless {
@@ -98,7 +98,7 @@ impl v1::raft_server::Raft for RaftApi {
         if !self.is_member(&node, header.from) {
             return Err(Status::permission_denied(format!("node {node} is not manager {:x}", header.from)));
         }
-        self.shared.check_level(&node, header.level)?;
+        self.shared.check_version(&node, header.level)?;
         self.shared.receive_snapshot(header, &mut chunks).await?;
         Ok(Response::new(v1::SnapshotResponse {}))
     }
@@ -117,7 +117,7 @@ impl v1::raft_server::Raft for RaftApi {
             return Err(Status::permission_denied("a node can only request its own join"));
         }
         self.must_be_manager(&node)?;
-        self.shared.check_level(&node, request.level)?;
+        self.shared.check_version(&node, request.level)?;
         let raft_id = self.shared.add_member(node, request.addr, request.raft_id).await?;
         // The node may have been demoted while the change was in progress. It must not start a manager then; the
         // leader's role loop removes it from the group again.

@@ -6,12 +6,15 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::ArcSwap;
 use prost::Message;
 use swarm_manager_core::store::{Event, Object, Refused, Store, View, records};
+use swarm_manager_core::version;
 use swarm_manager_raft::StateMachine;
 use swarm_manager_raft::node::{Response, RestoreError, SnapshotSource};
-use swarm_proto::{level, snapshot, v1};
+use swarm_proto::{snapshot, v1};
 use swarm_types::cluster::Cluster;
 use swarm_types::id::ServiceId;
+use swarm_types::node::Role;
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 use tokio::sync::{broadcast, mpsc};
 
 use crate::codec::{self, SnapshotReader, SnapshotWriter};
@@ -50,7 +53,7 @@ pub struct ClusterState {
     pub(crate) history: Arc<History>,
     /// The recorded changes with their authors.
     pub(crate) audit: AuditLog,
-    level: tokio::sync::watch::Sender<u32>,
+    version: tokio::sync::watch::Sender<Version>,
 }
 
 /// The changes by one entry of the log.
@@ -78,10 +81,9 @@ impl ClusterState {
             leader: Mutex::new(None),
             history: Arc::default(),
             audit: AuditLog::default(),
-            level: tokio::sync::watch::Sender::new(0),
+            version: tokio::sync::watch::Sender::new(Version::PREVIOUS),
         });
-        let machine =
-            Machine { store: Store::default(), state: state.clone(), applied: Vec::new(), needed: 0 };
+        let machine = Machine { store: Store::default(), state: state.clone(), applied: Vec::new() };
         (state, machine)
     }
 
@@ -90,25 +92,25 @@ impl ClusterState {
         self.view.load().as_ref().clone()
     }
 
-    /// Returns the feature level of the cluster: the lowest that a manager must have.
-    pub fn level(&self) -> u32 {
-        *self.level.borrow()
+    /// Returns the cluster version.
+    pub fn version(&self) -> Version {
+        *self.version.borrow()
     }
 
-    /// Returns the feature level, and its changes.
-    pub fn watch_level(&self) -> tokio::sync::watch::Receiver<u32> {
-        self.level.subscribe()
+    /// Returns the cluster version, and its changes.
+    pub fn watch_version(&self) -> tokio::sync::watch::Receiver<Version> {
+        self.version.subscribe()
     }
 
-    /// Returns the feature level, with the managers that keep it from rising.
-    pub fn describe_level(&self) -> v1::ClusterLevel {
-        crate::level::describe(&self.view(), self.level())
-    }
-
-    pub(crate) fn raise_level(&self, to: u32) {
-        if to > self.level() {
-            self.level.send_replace(to);
-        }
+    /// Returns the cluster version for a response, with the managers of earlier releases.
+    pub fn describe_version(&self) -> v1::ClusterLevel {
+        let view = self.view();
+        let managers = view.nodes().filter(|node| [node.role, node.spec.role].contains(&Role::Manager));
+        let reported = managers.filter(|node| !node.description.engine_version.is_empty());
+        let older = reported.filter(|node| node.description.version < Version::CURRENT).map(|node| {
+            v1::OlderManager { name: node.display_name().to_owned(), level: node.description.version.0 }
+        });
+        v1::ClusterLevel { level: version::of(&view).0, older_managers: older.collect() }
     }
 
     /// Returns a view, and exactly the updates after it.
@@ -167,6 +169,8 @@ impl ClusterState {
 
     fn publish(&self, view: View, applied: Vec<Applied>) {
         self.notify_settings(&view);
+        let version = version::of(&view);
+        self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
         self.history.add(&applied);
         let leader = self.leader.lock().expect("no code panics while it holds the leader's line");
         self.view.store(Arc::new(view));
@@ -185,19 +189,9 @@ pub struct Machine {
     store: Store,
     state: Arc<ClusterState>,
     applied: Vec<Applied>,
-    /// Highest feature level that a stored setting has needed.
-    needed: u32,
 }
 
 impl Machine {
-    /// Releases have stored some settings while an older manager was a member. Rejecting that manager could cost the
-    /// quorum, so the level follows when it is upgraded.
-    fn follow_level(&self) {
-        if self.needed > self.state.level() {
-            self.state.raise_level(self.needed.min(crate::level::supported(&self.store.view())));
-        }
-    }
-
     fn apply_bytes(&mut self, index: u64, data: &[u8]) -> Verdict {
         let (tx, accesses, author) = match codec::decode_entry(data) {
             Ok(entry) => entry,
@@ -209,18 +203,6 @@ impl Machine {
         };
         let at = tx.at;
         let events = self.store.apply_owned(index, tx)?;
-        self.needed = self.needed.max(level::needed::<v1::Transaction>(data));
-        for event in &events {
-            if let Some(Object::Service(service)) = event.now() {
-                self.needed = self.needed.max(crate::level::of_labels(service));
-            }
-        }
-        // Rejecting a manager that an earlier release has admitted could cost the quorum. The level rises again with its upgrade.
-        for admitted in events.iter().filter_map(crate::level::of_new_manager) {
-            self.state
-                .level
-                .send_if_modified(|level| std::mem::replace(level, admitted.min(*level)) > admitted);
-        }
         let applied = Applied { index, at, events, accesses };
         self.state.audit.add(&applied, &author, &self.store.view());
         self.applied.push(applied);
@@ -234,66 +216,49 @@ impl StateMachine for Machine {
     }
 
     fn applied(&mut self, _index: u64) {
-        self.follow_level();
         self.state.publish(self.store.view(), std::mem::take(&mut self.applied));
     }
 
     fn snapshot(&mut self) -> Box<dyn SnapshotSource> {
         let view = self.store.view();
         let audit = self.state.audit.until(&view);
-        Box::new(Captured(view, audit, self.state.level()))
+        Box::new(Captured(view, audit))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), RestoreError> {
         let mut reader = SnapshotReader::default();
         let (version, newest_time, objects) = read_snapshot(&mut reader, from)?;
-        if reader.level > level::CURRENT {
-            let (needed, own) = (reader.level, level::release(level::CURRENT));
+        if reader.version > Version::CURRENT {
             return Err(RestoreError(format!(
-                "the state needs feature level {needed}, and this is {own}: upgrade swarmd"
+                "the state was written by a cluster that needs a swarmd {}: install that release",
+                reader.version
             )));
         }
         self.state.audit.restore(reader.audit, newest_time);
         self.store = Store::restore(version, newest_time, objects);
         self.applied.clear();
-        let view = self.store.view();
-        let of_labels = view.services().map(|service| crate::level::of_labels(service));
-        self.needed = of_labels.fold(self.needed.max(reader.needed), u32::max);
-        self.state.raise_level(reader.level);
-        self.follow_level();
         self.state.history.restart(version);
         self.state.publish(self.store.view(), Vec::new());
         Ok(())
     }
 }
 
-/// A view, its audit log and its feature level that are to be written to disk.
-struct Captured(View, Records, u32);
+/// A view and its audit log that are to be written to disk.
+struct Captured(View, Records);
 
 impl SnapshotSource for Captured {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
-        write_view(&self.0, &self.1, Some(self.2), out)
+        write_view(&self.0, &self.1, out)
     }
 }
 
-/// Writes all objects of a view and the audit log, as snapshots and backups contain them. Without a feature
-/// `level`, it is the one that these objects need.
-pub(crate) fn write_view(
-    view: &View,
-    audit: &Records,
-    level: Option<u32>,
-    out: &mut dyn Write,
-) -> io::Result<()> {
-    let mut needed = 0;
+/// Writes all objects of a view and the audit log, as snapshots and backups contain them.
+pub(crate) fn write_view(view: &View, audit: &Records, out: &mut dyn Write) -> io::Result<()> {
     let mut writer = SnapshotWriter::default();
-    let in_backup = |object| if level.is_none() { crate::level::hide_from_releases(object) } else { object };
-    let mut objects = records(view).map(|r| in_backup(r.object)).peekable();
+    let mut objects = records(view).map(|r| r.object).peekable();
     // At least one chunk, because it contains the version.
     loop {
         let chunk = writer.chunk(view.version(), view.newest_time(), &mut objects);
-        if level.is_none() {
-            needed = needed.max(level::needed::<v1::SnapshotChunk>(&chunk));
-        }
         snapshot::write_chunk(&chunk, out)?;
         if objects.peek().is_none() {
             break;
@@ -301,11 +266,8 @@ pub(crate) fn write_view(
     }
     // Readers take the version and the time from the last chunk, also those that skip the audit log.
     let (version, newest_time_ms) = (view.version(), view.newest_time().0);
-    // Releases up to 0.2.0 do not read the level, and would restore a backup without its newer settings. They refuse an
-    // empty object, and then name the version that has written the backup.
-    let objects = Vec::from_iter((needed >= level::LAST_UNREPORTED).then(v1::Object::default));
-    let (audit, level) = (Some(audit.chunk()), level.unwrap_or(needed));
-    let last = v1::SnapshotChunk { version, newest_time_ms, objects, audit, level };
+    let (audit, level) = (Some(audit.chunk()), version::of(view).0);
+    let last = v1::SnapshotChunk { version, newest_time_ms, objects: Vec::new(), audit, level };
     snapshot::write_chunk(&last.encode_to_vec(), out)?;
     snapshot::write_end(out)
 }
@@ -425,5 +387,19 @@ mod tests {
         let (_, mut machine) = ClusterState::new();
         let verdict = machine.apply(3, 1, b"\xff\xff\xff");
         assert!(verdict.downcast::<Verdict>().unwrap().is_err());
+    }
+
+    #[test]
+    fn a_snapshot_of_a_later_cluster_version_is_refused() {
+        for (version, opens) in [(Version::CURRENT, true), (Version(Version::CURRENT.0 + 1), false)] {
+            let (_, mut machine) = ClusterState::new();
+            applied(&mut machine, 1, |d| assert!(d.put_cluster(Cluster { version, ..Cluster::default() })))
+                .unwrap();
+            let mut bytes = Vec::new();
+            machine.snapshot().write_to(&mut bytes).unwrap();
+            let (state, mut other) = ClusterState::new();
+            assert_eq!(other.restore(&mut &bytes[..]).is_ok(), opens);
+            assert_eq!(state.version() == version, opens);
+        }
     }
 }

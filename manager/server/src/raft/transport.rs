@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use swarm_manager_raft::{Lane, Member, OutgoingSnapshot, RaftHandle, Transport, WeakRaftHandle};
-use swarm_proto::level::CURRENT;
 use swarm_proto::{CHUNK_BYTES, Traffic, v1};
 use swarm_types::id::NodeId;
 use swarm_types::time::Clock;
+use swarm_types::version::Version;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -145,7 +145,7 @@ impl Transport for GrpcTransport {
                 to: to.raft_id,
                 messages,
                 clock_ms,
-                level: CURRENT,
+                level: Version::CURRENT.0,
                 leaderless,
                 log_sync_ms: log_sync.as_millis().try_into().unwrap_or(u64::MAX),
             };
@@ -164,7 +164,7 @@ impl Transport for GrpcTransport {
             from: self.own_id,
             to: to.raft_id,
             message: snapshot.message.clone(),
-            level: CURRENT,
+            level: Version::CURRENT.0,
         };
         let peer = to.raft_id;
         self.tasks.spawn_on(

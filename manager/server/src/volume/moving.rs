@@ -309,7 +309,6 @@ impl Move {
         self.report(Step::Copying, 0);
         let route =
             self.unless_left(Box::pin(Route::open(&self.shared, self.moving.from, self.moving.to))).await?;
-        let overwrites = self.unless_left(Box::pin(self.destination_overwrites())).await?;
         self.unless_left(Box::pin(route.pull_images(&self.shared, &self.name))).await?;
         let began = Instant::now();
         let mut transfer = self.unless_left(Box::pin(self.first_pass(&route))).await?;
@@ -329,7 +328,7 @@ impl Move {
                 Action::Copy | Action::Wait(_) | Action::GoBack(_) | Action::End => {}
             }
             transfer.pass(Pass::default(), |bytes| self.report(Step::CopyingRest, bytes)).await?;
-            Box::pin(self.keep_other_data(overwrites)).await?;
+            Box::pin(self.keep_other_data()).await?;
             transfer.put().await
         };
         self.unless_left(rest).await?;

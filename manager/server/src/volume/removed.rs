@@ -17,12 +17,7 @@ use crate::shared::Shared;
 const AGAIN: Duration = Duration::from_secs(5);
 
 fn due(view: &View) -> impl Iterator<Item = &Arc<Node>> {
-    let is_due = |node: &&Arc<Node>| {
-        // Nodes of the first release have no volumes.
-        let can = node.status.state == NodeState::Ready && node.description.container_level > 0;
-        can && !node.removed_volumes.is_empty()
-    };
-    view.nodes().filter(is_due)
+    view.nodes().filter(|node| node.status.state == NodeState::Ready && !node.removed_volumes.is_empty())
 }
 
 /// True if a connected node has data to delete.

@@ -53,7 +53,6 @@ pub(crate) fn try_out<T>(
     let mut context = Context { now: draft.now(), ids: &mut ids };
     let answer = decide(&mut draft, &mut context).map_err(|e| denied(&e))?;
     check_changes(&mut draft)?;
-    crate::level::check_changes(&draft, shared.state.level()).map_err(|e| denied(&e))?;
     Ok(answer)
 }
 

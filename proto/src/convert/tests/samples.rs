@@ -505,7 +505,8 @@ pub(super) fn full_node() -> Node {
     node.status.since = Timestamp(4);
     node.status.reason = NodeReason::Left;
     node.description.missing_controllers = vec!["pids".into()];
-    (node.description.container_level, node.description.allows_host_access) = (1, true);
+    (node.description.version, node.description.allows_host_access) =
+        (swarm_types::version::Version(1), true);
     node.description.is_shutting_down = true;
     node.description.disk_error = "I/O error".into();
     node.description.disk_pressure = "0 MB of 40 MB free".into();

@@ -11,7 +11,7 @@ use super::{
     named_resource_is_exclusive, no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume,
     ports_are_unique, quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing,
     slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
-    working_tasks_stay,
+    version_follows_nodes, working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -73,6 +73,7 @@ impl Sim {
     fn check_event(&mut self, before: &View, view: &View, event: &Event, plan: Option<Planned>) {
         let base = plan.map(|plan| plan.base);
         self.must("step_comes_first", step_comes_first::check(before, view, event));
+        self.must("version_follows_nodes", version_follows_nodes::check(self, before, view, event));
         let found = self.invariants.moves.check(view, event, base == Some(before.version()));
         self.must("moves_are_safe", found);
         let found = self.invariants.trials.check(before, view, event, base);

@@ -8,6 +8,7 @@ use super::clock::START;
 use super::event::What;
 use super::net::Host;
 use swarm_types::node::Role;
+use swarm_types::version::Version;
 use swarm_worker_core::observed::Exit;
 
 const DAY_MS: u64 = 86_400_000;
@@ -160,7 +161,7 @@ impl Sim {
         }
     }
 
-    /// Ends all faults.
+    /// Ends all faults, and finishes an upgrade.
     pub fn mend_all(&mut self) {
         self.note(|| "all is mended".into());
         self.faults.on = false;
@@ -174,7 +175,7 @@ impl Sim {
                 manager.disk.full = false;
                 stopped = state.up && manager.running.is_none() && !manager.removed;
             }
-            if stopped {
+            if stopped || state.up && state.worker.description.version < Version::CURRENT {
                 self.kill(host, false);
             }
             self.resume(host);

@@ -5,6 +5,7 @@ use swarm_manager_core::leader::{Input, SessionInput};
 use swarm_manager_core::node;
 use swarm_manager_core::store::{Draft, Store};
 use swarm_manager_raft::{Change, Core, Member, MemberRole, Members, SnapshotMeta};
+use swarm_types::cluster::Cluster;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::site::{SiteKind, SitePrefix};
@@ -13,6 +14,7 @@ use swarm_types::task::TaskStatus;
 use swarm_types::task::placement::Platform;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 use super::Sim;
 use super::clock::{Clock, START};
@@ -61,10 +63,16 @@ pub struct Host {
 impl Sim {
     /// Creates a cluster of `managers` (drained) and `workers`, and starts all of them.
     pub fn found(&mut self, managers: usize, workers: usize, spec: ClusterSpec) {
+        self.found_at(Version::CURRENT, managers, workers, spec);
+    }
+
+    /// Does the same with nodes of this version. Each is upgraded when its daemon starts again.
+    pub fn found_at(&mut self, version: Version, managers: usize, workers: usize, spec: ClusterSpec) {
         for n in 0..managers + workers {
             let name = if n < managers { format!("m{}", n + 1) } else { format!("n{}", n - managers + 1) };
             let mut host = new_host(name);
             host.joined = true;
+            host.worker.description.version = version;
             host.clock.offset_ms = self.start_offset_ms;
             host.worker.managers.learn((0..managers).collect());
             self.hosts.push(host);
@@ -99,6 +107,8 @@ impl Sim {
             ..Founding::default()
         };
         cluster::found(&mut draft, founding).expect("the first objects are valid");
+        let founded = Cluster::clone(draft.cluster().expect("it was founded"));
+        draft.put_cluster(Cluster { version: self.hosts[0].worker.description.version, ..founded });
         for (n, host) in self.hosts.iter().enumerate().skip(1) {
             let manages = n < managers;
             let joining = Joining {
@@ -134,6 +144,9 @@ impl Sim {
         }
         if !state.has_power || state.asleep {
             state.silent_ms = now;
+        }
+        if state.life > 0 {
+            state.worker.description.version = Version::CURRENT;
         }
         state.has_power = true;
         state.up = true;
@@ -328,7 +341,7 @@ fn new_host(name: String) -> Host {
     let description = NodeDescription {
         generic: gpus.counts,
         named_resources: gpus.named,
-        container_level: swarm_types::container::CONTAINER_LEVEL,
+        version: Version::CURRENT,
         hostname: name.clone(),
         platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
         resources: Resources { nano_cpus: 4 * NANO_CPU, memory_bytes: 8 << 30 },

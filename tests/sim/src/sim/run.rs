@@ -8,6 +8,7 @@ use swarm_types::cluster::ClusterSpec;
 use swarm_types::service::UpdateState;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 use super::command::Command;
 use super::containers::Container;
@@ -57,7 +58,7 @@ pub fn run(seed: u64, is_told: bool) -> Outcome {
     let mut sim = Sim::new(seed);
     sim.is_told = is_told;
     sim.spread_ms = if seed.is_multiple_of(3) { 200 } else { 0 };
-    play(&mut sim);
+    play(&mut sim, if seed % 4 == 1 { Version::PREVIOUS } else { Version::CURRENT });
     if sim.broken.is_some() && is_told {
         note_managers(&mut sim);
         tell_state(&mut sim);
@@ -117,7 +118,7 @@ fn tell_state(sim: &mut Sim) {
     }
 }
 
-fn play(sim: &mut Sim) {
+fn play(sim: &mut Sim, version: Version) {
     let managers = [1, 3, 3, 5][usize::try_from(sim.dice.below(4)).unwrap_or(0)];
     let workers = 2 + usize::try_from(sim.dice.below(4)).unwrap_or(0);
     let history = i64::try_from(sim.dice.below(6)).unwrap_or(0);
@@ -125,7 +126,7 @@ fn play(sim: &mut Sim) {
     // Shorter than the calm time: a machine whose daemon cannot find the cluster is declared down by then.
     let node_down_grace = Duration::from_secs(sim.dice.below(60));
     let spec = ClusterSpec { task_history_limit: history, node_down_grace, ..ClusterSpec::default() };
-    sim.found(managers, workers, spec);
+    sim.found_at(version, managers, workers, spec);
     sim.add_spares(2);
     let timing = sim.dice.next_u64();
     for host in 0..sim.hosts.len() {

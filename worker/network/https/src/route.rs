@@ -16,7 +16,7 @@ pub struct Routes {
     /// Domains by their host names, the longest paths first.
     names: BTreeMap<String, Vec<Route>>,
     /// Balancers in front of the cluster, whose headers count.
-    #[serde(flatten, with = "proxies")]
+    #[serde(with = "texts")]
     trusted_proxies: Vec<TrustedProxy>,
     /// Addresses of the tasks that are left out because their nodes are unreachable.
     #[serde(default)]
@@ -40,7 +40,7 @@ pub struct Route {
     /// True if each client address gets the same task, as long as the set of tasks does not change.
     pub sticky: bool,
     /// Changes to requests and responses.
-    #[serde(flatten, with = "rules")]
+    #[serde(with = "text")]
     pub rules: Rules,
     /// Tasks that get new requests; empty: none is healthy.
     pub tasks: Vec<Target>,
@@ -196,52 +196,33 @@ fn address(task: &TaskEndpoint) -> Option<IpAddr> {
     task.addrs.iter().find(|addr| addr.is_ipv4()).or(task.addrs.first()).copied()
 }
 
-mod proxies {
-    //! Balancers as texts. A process of release ff0f340 that is being replaced reads their subnets.
+mod texts {
+    //! Balancers as texts.
 
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
     use swarm_types::domain::trusted_proxy::TrustedProxy;
 
-    #[derive(Serialize, Deserialize)]
-    struct Texts {
-        trusted_proxies: Vec<String>,
-        #[serde(default)]
-        with_sends: Option<Vec<String>>,
-    }
-
     pub(super) fn serialize<S: Serializer>(proxies: &[TrustedProxy], to: S) -> Result<S::Ok, S::Error> {
-        let trusted_proxies = proxies.iter().map(|proxy| proxy.net.to_string()).collect();
-        let with_sends = Some(proxies.iter().map(ToString::to_string).collect());
-        Texts { trusted_proxies, with_sends }.serialize(to)
+        to.collect_seq(proxies.iter().map(ToString::to_string))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<TrustedProxy>, D::Error> {
-        let Texts { trusted_proxies, with_sends } = Texts::deserialize(from)?;
-        let texts = with_sends.unwrap_or(trusted_proxies);
-        texts.iter().map(|text| text.parse::<TrustedProxy>().map_err(D::Error::custom)).collect()
+        Vec::<String>::deserialize(from)?.iter().map(|text| text.parse().map_err(D::Error::custom)).collect()
     }
 }
 
-mod rules {
-    //! Rules of a domain as a text. A process of release ff0f340 that is being replaced reads another one, which opens nothing.
+mod text {
+    //! Rules of a domain as a text.
 
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
     use swarm_types::domain::rule::Rules;
 
-    #[derive(Serialize, Deserialize)]
-    struct Texts {
-        rules: String,
-        #[serde(default)]
-        all_rules: Option<String>,
-    }
-
     pub(super) fn serialize<S: Serializer>(rules: &Rules, to: S) -> Result<S::Ok, S::Error> {
-        Texts { rules: rules.for_released().to_string(), all_rules: Some(rules.to_string()) }.serialize(to)
+        to.collect_str(rules)
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Rules, D::Error> {
-        let Texts { rules, all_rules } = Texts::deserialize(from)?;
-        all_rules.unwrap_or(rules).parse::<Rules>().map_err(D::Error::custom)
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
     }
 }
 

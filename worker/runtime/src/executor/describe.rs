@@ -1,10 +1,10 @@
 //! Describes this machine and its resources.
 
 use swarm_sys::machine::memory;
-use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::placement::Platform;
 use swarm_types::task::resources::{NANO_CPU, Resources};
+use swarm_types::version::Version;
 
 use super::Settings;
 use crate::cgroup::Controllers;
@@ -20,7 +20,7 @@ pub(super) fn describe(settings: &Settings, controllers: &Controllers) -> NodeDe
         engine_build: swarm_sys::build::get().to_owned(),
         engine_labels: settings.engine_labels.clone(),
         missing_controllers: missing.map(str::to_owned).collect(),
-        container_level: CONTAINER_LEVEL,
+        version: Version::CURRENT,
         allows_host_access: settings.allow_host_access,
         generic: settings.generic_resources.counts.clone(),
         named_resources: settings.generic_resources.named.clone(),

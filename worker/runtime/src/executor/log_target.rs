@@ -61,8 +61,8 @@ fn forwarding(origin: &Origin<'_>, log: &LogDriver) -> Result<Forwarding, String
         _ => attributes(log, process)?,
     };
     let tag = match tag(origin, log, &selected) {
-        // Earlier releases accepted any text for these drivers.
-        Err(_) if !log.needs_level() => log.option("tag").to_owned(),
+        // Stored services can have any text for these drivers.
+        Err(_) if !matches!(log.name.as_str(), "gelf" | "fluentd") => log.option("tag").to_owned(),
         tag => tag?,
     };
     let (name, image) = (plan.name.as_str(), plan.spec.container.image.as_str());

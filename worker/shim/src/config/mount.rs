@@ -31,7 +31,12 @@ pub enum Mount {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subpath: String,
         /// True to copy the image's content at the target into the source, if that is empty.
-        #[serde(default, rename = "new_volume", with = "fill", skip_serializing_if = "std::ops::Not::not")]
+        #[serde(
+            default,
+            rename = "new_volume",
+            deserialize_with = "is_present",
+            skip_serializing_if = "std::ops::Not::not"
+        )]
         fill: bool,
         /// Additional options of mount(8): `nosuid`, `nodev` and `noexec`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -125,15 +130,7 @@ impl From<types::Propagation> for Propagation {
     }
 }
 
-/// Stored form of `fill`. Up to 0.3.0 it was the path of a marker file, and those releases reject other fields.
-mod fill {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<T, S: Serializer>(_: &T, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str("")
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-        Ok(Option::<String>::deserialize(deserializer)?.is_some())
-    }
+/// Reads `fill`, which stored files can have as the path of a marker.
+fn is_present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::<serde::de::IgnoredAny>::deserialize(deserializer)?.is_some())
 }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use swarm_proto::level;
 use swarm_proto::v1::ManagerStatus;
 use swarm_types::node::{Node, Role};
 
@@ -126,11 +125,15 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         Some(wrong("managers", facts.node.display_name(), format!("unreachable at {}", status.addr), remedy))
     };
     let mut found: Vec<Finding> = cluster.nodes.iter().filter_map(unreachable).collect();
+    // A new manager must run the release of the leader.
+    let leaders = cluster.nodes.iter().filter(|facts| facts.manager.as_ref().is_some_and(|it| it.leader));
+    let release =
+        leaders.map(|facts| facts.node.description.engine_version.clone()).next().unwrap_or_default();
     let workers = cluster
         .nodes
         .iter()
         .filter(|facts| facts.manager.is_none() && facts.node.role == Role::Worker && facts.responds())
-        .filter(|facts| level::of_node(&facts.node).is_none_or(|own| own >= cluster.level));
+        .filter(|facts| !super::is_older(&facts.node.description.engine_version, &release));
     // An odd number: the one after an even number of managers makes the cluster no safer.
     let missing = if all < 3 { 3 - all } else { all.is_multiple_of(2).into() };
     let promoted: Vec<&str> = workers.map(|facts| cluster.reference(&facts.node)).take(missing).collect();
@@ -153,13 +156,6 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         _ => {}
     }
     found
-}
-
-/// True if the leader runs a release from before backups.
-pub(super) fn leader_lacks_backups(cluster: &Cluster) -> bool {
-    const BACKUP_LEVEL: u32 = 2;
-    let leaders = cluster.nodes.iter().filter(|facts| facts.manager.as_ref().is_some_and(|it| it.leader));
-    leaders.filter_map(|facts| level::of_node(&facts.node)).any(|level| level < BACKUP_LEVEL)
 }
 
 /// True if a manager runs an older version than `version`. It may not forward calls that newer nodes support.

@@ -44,7 +44,6 @@ fn cluster(names: &[&str]) -> Cluster {
         closed: Ok(Vec::new()),
         has_leader: true,
         has_new_leader: false,
-        level: 0,
         is_limited: false,
         nodes,
         networks: Ok(names.iter().map(check).collect()),
@@ -109,18 +108,6 @@ fn a_line_for_each_check_when_all_is_right() {
 }
 
 #[test]
-fn an_old_leader_has_no_backups_and_upgraded_nodes_are_not_reported_as_older() {
-    let mut mixed = cluster(&["m1", "w1"]);
-    let leader = &mut mixed.nodes[0].node.description;
-    (leader.engine_version, leader.container_level) = ("0.1.0".into(), 0);
-    mixed.nodes[1].machine = Err(NoMachine::Older);
-    let versions: Vec<String> = versions(&mixed).into_iter().map(|finding| finding.node).collect();
-    assert_eq!(versions, ["m1"]);
-    let unknown = unknown(&mixed);
-    assert!(unknown.iter().any(|line| line.contains("release has no backups")), "{unknown:?}");
-}
-
-#[test]
 fn a_backup_key_that_no_user_has_seen() {
     let lost = Cluster { is_key_unseen: true, ..five() };
     assert!(only_complaint(&lost).ends_with("(store the key outside the cluster: swarmctl backup key)"));
@@ -158,9 +145,9 @@ fn a_node_that_is_down_or_silent() {
 }
 
 #[test]
-fn a_worker_below_the_feature_level_is_not_proposed_as_a_manager() {
-    let mut two = Cluster { level: 4, ..cluster(&["m1", "m2", "w1", "w2"]) };
-    two.nodes[2].node.description.container_level = 3;
+fn a_worker_of_an_earlier_release_is_not_proposed_as_a_manager() {
+    let mut two = cluster(&["m1", "m2", "w1", "w2"]);
+    two.nodes[2].node.description.engine_version = "0.1.0".into();
     let shown = complaints(&two);
     assert!(shown.iter().any(|line| line.ends_with("promote w2)")), "{shown:?}");
 }

@@ -12,7 +12,6 @@ impl Cluster {
             nodes: Vec::new(),
             has_leader: false,
             has_new_leader: false,
-            level: 0,
             is_limited: false,
             networks: Err(String::new()),
             cert_life: Duration::ZERO,

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_types::cluster::adoption;
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::node::Node;
 use swarm_worker_network_plan::address::INGRESS;
@@ -87,12 +86,7 @@ fn on_other_hosts(facts: &Facts, changes: &[&Change]) -> Option<String> {
 
 /// Returns why the ports may open on a node.
 fn unchecked(facts: &Facts, node: &Node) -> Option<String> {
-    let (name, version) = (&node.description.hostname, &node.description.engine_version);
-    if !version.is_empty() && node.description.container_level < adoption::LEVEL {
-        return Some(format!(
-            "ports that DOCKER-USER or the lack of IPv6 has kept closed may open, because {name} runs swarmd {version}: upgrade it"
-        ));
-    }
+    let name = &node.description.hostname;
     let why = facts.firewalls.failures.get(name)?;
     Some(format!("ports may open on {name}, whose firewall cannot be checked: {why}"))
 }

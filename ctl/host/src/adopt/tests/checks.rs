@@ -85,10 +85,6 @@ fn a_firewall_that_was_not_checked_needs_consent() {
     case.facts.firewalls.failures.insert("w1".into(), "no response".into());
     case.refuses(&SHOP, "ports may open on w1, whose firewall cannot be checked: no response");
     case.accepts(&["metrics"]);
-    let mut case = Case::new();
-    let older = &mut case.facts.nodes[0].description;
-    (older.engine_version, older.container_level) = ("0.5.0".into(), 6);
-    case.refuses(&SHOP, "runs swarmd 0.5.0: upgrade it");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 use super::*;
 use crate::control::DeniedKind;
 use crate::store::View;
+use swarm_types::cluster::adoption;
+use swarm_types::network::published_ports::PublishedPorts;
 use swarm_types::time::Timestamp;
 
 fn founded() -> Draft {
@@ -63,22 +65,6 @@ fn settings_change_and_tokens_stay() {
 }
 
 #[test]
-fn ports_are_closed_only_when_all_nodes_can_do_it() {
-    let mut draft = founded();
-    let mut old = swarm_types::testing::node("w1");
-    (old.description.container_level, old.description.engine_version) = (2, "0.1.0".into());
-    draft.put_node(old);
-    let mut set = |published_ports| {
-        let cluster = draft.cluster().unwrap().clone();
-        update(&mut draft, cluster.meta.version, ClusterSpec { published_ports, ..cluster.spec.clone() })
-    };
-    assert_eq!(set(PublishedPorts::Strict), Ok(()), "it is so already");
-    assert!(set(PublishedPorts::Firewall).unwrap_err().to_string().starts_with("node w1 runs swarmd 0.1.0"));
-    assert_eq!(set(PublishedPorts::Open), Ok(()));
-    assert!(set(PublishedPorts::Strict).is_err());
-}
-
-#[test]
 fn the_mode_of_ports_is_a_default_until_a_user_sets_one() {
     let mut draft = founded();
     let mut set = |published_ports, published_ports_origin| {
@@ -93,7 +79,7 @@ fn the_mode_of_ports_is_a_default_until_a_user_sets_one() {
 }
 
 #[test]
-fn adopted_ports_need_new_nodes_and_outlast_other_updates() {
+fn adopted_ports_outlast_other_updates() {
     let mut draft = founded();
     let set = |draft: &mut Draft, adoption| {
         let cluster = draft.cluster().unwrap().clone();
@@ -103,11 +89,7 @@ fn adopted_ports_need_new_nodes_and_outlast_other_updates() {
     let with =
         |port: &str| Some(adoption::Adoption { ports: [port.parse().unwrap()].into(), ..Default::default() });
     assert_eq!(set(&mut draft, with("8081")), Ok(with("8081")));
-    let mut old = swarm_types::testing::node("w1");
-    (old.description.container_level, old.description.engine_version) = (6, "0.5.0".into());
-    draft.put_node(old);
-    assert_eq!(set(&mut draft, None), Ok(with("8081")), "released clients lack the field");
-    assert!(set(&mut draft, with("8082")).unwrap_err().to_string().starts_with("node w1 runs swarmd 0.5.0"));
+    assert_eq!(set(&mut draft, None), Ok(with("8081")), "a client need not send the field");
     assert_eq!(set(&mut draft, Some(adoption::Adoption::default())), Ok(None));
 }
 
@@ -133,7 +115,6 @@ fn the_authority_changes_when_all_nodes_trust_the_next_one() {
     for id in ["m1", "w1", "w2"] {
         let mut node = draft.node(&id.into()).map(|node| Node::clone(node)).unwrap_or_default();
         node.id = id.into();
-        node.description.container_level = FOLLOWS_ROOT;
         draft.put_node(node);
     }
     let root = |name: &str| RootCa { cert_pem: name.into(), key_pem: String::new() };

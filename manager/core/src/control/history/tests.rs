@@ -88,7 +88,7 @@ impl World {
         let line = |v: &Arc<ServiceVersion>| {
             format!("{} {} {} {}", v.number, v.at.0, v.author.user, v.spec.task.container.image)
         };
-        list(&self.store.view(), &self.web()).unwrap().iter().map(line).collect()
+        list(&self.store.view(), &self.web()).iter().map(line).collect()
     }
 }
 
@@ -114,22 +114,11 @@ fn a_rollback_by_the_cluster_keeps_its_number() {
 }
 
 #[test]
-fn versions_begin_when_all_managers_store_them() {
+fn a_service_that_was_stored_without_versions_gets_them() {
     let mut world = World::new();
     world.write(Service { versions: Vec::new(), ..world.web() });
-    let set_level = |world: &mut World, level: u32| {
-        let mut manager = testing::manager("m2");
-        (manager.description.container_level, manager.description.engine_version) = (level, "0.1.0".into());
-        world.command("", |draft, _| assert!(draft.put_node(manager)));
-    };
-    set_level(&mut world, LEVEL - 1);
-    world.set_image("bob", "image:2");
-    assert!(world.web().versions.is_empty());
-    let refused = list(&world.store.view(), &world.web()).unwrap_err().to_string();
-    assert!(refused.ends_with("upgrade all managers first"), "{refused}");
-    set_level(&mut world, LEVEL);
     world.set_image("bob", "image:3");
-    assert_eq!(world.lines(), ["1 0  image:1", "2 0  image:2", "3 6000 bob image:3"]);
+    assert_eq!(world.lines(), ["1 0  image:1", "2 3000 bob image:3"]);
 }
 
 #[test]

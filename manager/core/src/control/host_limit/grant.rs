@@ -9,6 +9,9 @@ use swarm_types::cluster::Cluster;
 use swarm_types::rights::Rights;
 use swarm_types::web::sso::Rule;
 
+use crate::control::Denied;
+use crate::store::View;
+
 /// Host access in a request for an operator of the whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grant {
@@ -60,4 +63,12 @@ fn holders(cluster: &Cluster) -> impl Iterator<Item = &str> {
 pub(crate) fn remember(cluster: &mut Cluster) {
     let names = Vec::from_iter(holders(cluster).map(str::to_owned));
     cluster.host_operators.extend(names);
+}
+
+/// Denies rights without host access while a manager may ignore that limit.
+pub(crate) fn check_version(view: &View, rights: &Rights) -> Result<(), Denied> {
+    match rights.is_kept_from_hosts() {
+        true => crate::version::require(view, "an operator without host access"),
+        false => Ok(()),
+    }
 }

@@ -8,21 +8,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_types::container::user_namespace::REQUIRED_LEVEL;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
 
 use super::domain_rule;
-use crate::control::{all_managers_know, user_namespace};
+use crate::control::user_namespace;
 use crate::store::{Change, Draft};
 
 /// Confines the services that a user who is limited to stacks has written in a draft. New templates require a user namespace, and
 /// new middlewares and aliases count only within the stack.
-///
-/// Waits until all managers can store that: until then, every deploy of such a user would be refused. A manager below
-/// the feature level of the cluster does not count.
 pub fn mark(draft: &mut Draft) {
-    let can_store = |level| level >= REQUIRED_LEVEL || all_managers_know(draft, REQUIRED_LEVEL).is_ok();
-    if draft.level_for_stack_user().is_some_and(can_store) {
+    if draft.is_by_stack_user() {
         confine(draft, Confinement::Stack);
     }
 }

@@ -144,7 +144,7 @@ impl World {
         let now = Timestamp(self.store.view().version() + 1);
         let mut draft = Draft::new(self.store.view(), now);
         if is_limited {
-            draft.set_by_stack_user(0);
+            draft.set_by_stack_user();
         }
         command(&mut draft, &mut Context { now, ids: &mut self.ids }).map_err(|e| e.to_string())?;
         mark(&mut draft);
@@ -574,7 +574,7 @@ fn only_an_admin_can_make_another_stack_depend_on_a_middleware_of_the_user() {
         let next = world.store.view().service_by_name("office_next").unwrap().clone();
         let refer = |draft: &mut Draft, _: &mut Context<'_>| {
             if !by_admin {
-                draft.set_by_stack_user(0);
+                draft.set_by_stack_user();
             }
             service::update(draft, &next.id, next.meta.version, spec("office", "next", [site]))
         };

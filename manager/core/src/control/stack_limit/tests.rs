@@ -340,23 +340,19 @@ fn a_service_does_not_take_the_ports_of_the_domains_of_others() {
 }
 
 #[test]
-fn services_are_confined_once_all_managers_can_store_that() {
-    for (level, of_cluster, userns) in
-        [(3, 3, Userns::Unset), (4, 3, Userns::Required), (3, 4, Userns::Required)]
-    {
-        let mut world = Draft::new(View::default(), Timestamp(1));
-        let mut cluster = swarm_types::cluster::Cluster::default();
-        cluster.spec.user_namespaces = Some(true);
-        world.put_cluster(cluster);
-        let mut manager = swarm_types::testing::manager("m1");
-        (manager.description.container_level, manager.description.engine_version) = (level, "0".into());
-        world.put_node(manager);
-        let mut draft = Draft::new(View::clone(&world), Timestamp(2));
-        draft.set_by_stack_user(of_cluster);
-        draft.put_service(web("shop", |_| {}));
-        mark(&mut draft);
-        assert_eq!(draft.service(&"shop".into()).unwrap().spec.task.container.privileges.userns, userns);
-    }
+fn the_services_of_a_limited_user_require_a_user_namespace() {
+    let mut world = Draft::new(View::default(), Timestamp(1));
+    let mut cluster = swarm_types::cluster::Cluster::default();
+    cluster.spec.user_namespaces = Some(true);
+    world.put_cluster(cluster);
+    let mut draft = Draft::new(View::clone(&world), Timestamp(2));
+    draft.set_by_stack_user();
+    draft.put_service(web("shop", |_| {}));
+    mark(&mut draft);
+    assert_eq!(
+        draft.service(&"shop".into()).unwrap().spec.task.container.privileges.userns,
+        Userns::Required
+    );
 }
 
 #[test]

@@ -360,18 +360,6 @@ fn a_site_closes_when_its_login_service_loses_its_domain() {
 }
 
 #[test]
-fn login_routes_are_stored_once_all_managers_keep_them() {
-    for (level, routes) in [(3, 0), (4, 1)] {
-        let (mut world, mut manager) = (world(), testing::manager("m9"));
-        (manager.description.container_level, manager.description.engine_version) = (level, "0".into());
-        world.change(|draft| assert!(draft.put_node(manager)));
-        deploy(&mut world, spec("auth", &["home.test/auth"], None));
-        deploy(&mut world, spec("wiki", &["wiki.test,forward-auth=https://home.test/auth/verify"], None));
-        assert_eq!(stored(&world, "wiki").login_routes.len(), routes, "{level}");
-    }
-}
-
-#[test]
 fn a_port_that_leaves_the_loopback_address_is_named() {
     let (mut world, mut local) = (world(), spec("db", &[], Some("")));
     local.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());

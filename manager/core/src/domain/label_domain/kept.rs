@@ -16,15 +16,13 @@ use swarm_types::network::AttachmentSpec;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::{has_labels, is_on_host, is_traefik, labels, may_be_reached};
-use crate::control::{Denied, all_managers_know};
+use crate::control::Denied;
 use crate::domain::traefik::proxy::Proxy;
 use crate::domain::traefik::setting::{self, Settings};
 use crate::store::{Change, Draft, Object, View};
 
 /// Label of the configs, with the name of the service.
 pub const LABEL: &str = "swarm.traefik";
-/// Level of the first managers with configs.
-const LEVEL: u32 = 1;
 /// Longest name of a config.
 const LONGEST: usize = 64;
 
@@ -146,9 +144,6 @@ fn facts(object: Option<&Object>) -> Facts {
 
 /// Keeps what other services need of the Traefiks that a draft removes, and drops it for those that are there again.
 pub(super) fn note(draft: &mut Draft) {
-    if all_managers_know(draft, LEVEL).is_err() {
-        return;
-    }
     let runs =
         |view: &View, name: &str| view.service_by_name(name).is_some_and(|service| is_traefik(&service.spec));
     let present = configs(draft).filter_map(|c| Some((c.spec.annotations.labels.get(LABEL)?.clone(), c.id)));

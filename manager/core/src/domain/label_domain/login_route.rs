@@ -11,11 +11,7 @@ use swarm_types::domain::Domain;
 use swarm_types::service::{LoginRoute, Service};
 
 use super::middleware::{Outcome, with_middlewares};
-use crate::control::all_managers_know;
 use crate::store::{Draft, View};
-
-/// Feature level of the first release that stores login routes.
-const LEVEL: u32 = 4;
 
 /// Returns the host and path of a domain's login service, if nodes look for them among the domains of the cluster.
 pub(super) fn url(domain: &Domain) -> Option<(&str, &str)> {
@@ -93,12 +89,7 @@ fn replaces(found: &LoginRoute, meant: &LoginRoute) -> bool {
 }
 
 /// Stores for each URL of a login service the domain that answers there, and drops the URLs that no domain has any more.
-///
-/// Waits until all managers can store that: until then, every change of a domain would be refused.
 pub(super) fn remember(draft: &mut Draft) {
-    if all_managers_know(draft, LEVEL).is_err() {
-        return;
-    }
     let (before, after) = (draft.base().clone(), View::clone(draft));
     let resolved = with_middlewares(&after);
     if resolved.is_empty() && after.services().all(|service| service.login_routes.is_empty()) {

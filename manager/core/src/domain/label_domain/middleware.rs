@@ -16,14 +16,11 @@ use swarm_types::service::{Service, ServiceSpec};
 
 use super::login_route::{self, Routes};
 use super::{Kept, Unserved, around, follow, has_labels, is_same, of_labels, unserved};
-use crate::control::{Denied, all_managers_know};
+use crate::control::Denied;
 use crate::domain::traefik::file::{self, File};
 use crate::store::{Draft, View};
 
 pub use crate::domain::traefik::file::Entry;
-
-/// Level of the first managers that store middlewares.
-const LEVEL: u32 = 3;
 
 /// A domain as nodes get it, or the reason why they do not.
 pub(super) type Outcome = Result<Domain, String>;
@@ -254,12 +251,11 @@ pub fn closed(view: &View) -> Vec<Unserved> {
 /// service of the same stack may mend them.
 ///
 /// # Errors
-/// Fails if a manager is older, or if a middleware does not exist.
+/// Fails if a middleware does not exist.
 pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
     if !is_used(&spec.domains) {
         return Ok(());
     }
-    all_managers_know(view, LEVEL)?;
     let present = of_cluster(view);
     let is_new = |domain: &&Domain| view.service(id).is_none_or(|old| !old.spec.domains.contains(domain));
     for domain in spec.domains.iter().filter(is_new) {

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
 use swarm_types::id::NodeId;
@@ -95,7 +94,6 @@ pub(super) fn command(view: &View, node: &NodeId, step: &Step) -> Action {
         }
         Step::Move(volume) => Action::command(&["volume", "move", "--to", node, volume]),
         Step::Start => on_node("start the machine and swarmd"),
-        Step::Upgrade => on_node("upgrade swarmd"),
         Step::AllowHostAccess => on_node("restart swarmd with --allow-host-access"),
         Step::NetworkConfig(config) => {
             on_node(&format!("swarmctl network create --config-only --subnet SUBNET {config}"))
@@ -159,7 +157,6 @@ pub(super) fn globals<'a>(view: &'a View, node: &'a Node) -> impl Iterator<Item 
 pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
     let (spec, needs) = (&trial.demand.spec, &trial.demand.needs);
     let mut node = Node::default();
-    node.description.container_level = CONTAINER_LEVEL;
     node.description.network.encryption = "kernel".into();
     let others: Vec<&TaskSpec> = globals(trial.view, &node).map(|other| &*other.spec.task).collect();
     let mut their_ports = others.iter().flat_map(|other| &other.host_ports);

@@ -4,7 +4,6 @@ mod case;
 
 use std::sync::Arc;
 
-use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::id::{IdSource, NodeId, Seed};
 use swarm_types::network::endpoint::{Port, PublishMode};
 use swarm_types::node::{Availability, NodeState};
@@ -110,11 +109,6 @@ fn carry_out(world: &mut Testbed, step: &str) {
         }
         ["swarmctl", "volume", "move", "--to", node, name] => move_volume(world, name, node.into()),
         ["on", node, "start", ..] => world.set_state(node.trim_end_matches(':'), NodeState::Ready),
-        ["on", node, "upgrade", "swarmd"] => {
-            world.edit_node(node.trim_end_matches(':'), |node| {
-                node.description.container_level = CONTAINER_LEVEL
-            });
-        }
         ["on", node, .., "--allow-host-access"] => {
             world.edit_node(node.trim_end_matches(':'), |node| node.description.allows_host_access = true);
         }

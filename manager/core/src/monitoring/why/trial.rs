@@ -8,7 +8,6 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use swarm_types::container::CONTAINER_LEVEL;
 use swarm_types::id::NodeId;
 use swarm_types::network::endpoint::Port;
 use swarm_types::node::{Availability, Node, NodeState};
@@ -46,7 +45,6 @@ pub(super) enum Step {
     Label(String, String),
     Start,
     NetworkConfig(String),
-    Upgrade,
     AllowHostAccess,
     /// Moves this volume to the node.
     Move(String),
@@ -259,10 +257,6 @@ impl Trial<'_> {
                 node.description.network.configs.entry(name.clone()).or_default();
                 Fix::Node(Step::NetworkConfig(name.clone()))
             }
-            FilterReason::Outdated(_) => {
-                node.description.container_level = CONTAINER_LEVEL;
-                Fix::Node(Step::Upgrade)
-            }
             FilterReason::HostAccess => {
                 node.description.allows_host_access = true;
                 Fix::Node(Step::AllowHostAccess)
@@ -343,7 +337,7 @@ fn cost(fix: &Fix, side: Side) -> u32 {
         (Fix::Node(Step::Activate), _) => 10,
         (Fix::Node(Step::Label(..)), _) => 20,
         (Fix::Node(Step::Start), _) => 25,
-        (Fix::Node(Step::NetworkConfig(_) | Step::Upgrade | Step::AllowHostAccess), _) => 30,
+        (Fix::Node(Step::NetworkConfig(_) | Step::AllowHostAccess), _) => 30,
         (Fix::Node(Step::Move(_)), Side::Nodes) => 50,
         (Fix::Spec, Side::Nodes) | (Fix::Impossible, _) => 60,
     }

@@ -62,7 +62,7 @@ pub fn description(sent: &NodeDescription) -> Bytes {
         engine_labels,
         network: ends,
         missing_controllers,
-        container_level: _,
+        version: _,
         allows_host_access: _,
         generic,
         named_resources,

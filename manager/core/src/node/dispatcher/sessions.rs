@@ -31,6 +31,7 @@ use swarm_types::defaults;
 use swarm_types::id::{NodeId, SessionId};
 use swarm_types::node::{NetworkDescription, NodeDescription, NodeState};
 use swarm_types::time::Timestamp;
+use swarm_types::version::Version;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
@@ -79,6 +80,8 @@ pub enum CloseReason {
     UnknownSession,
     /// The node was silent for too long: the agent must register again.
     Silent,
+    /// The node is below the cluster version.
+    TooOld,
 }
 
 #[derive(Debug, Clone)]
@@ -161,12 +164,16 @@ impl Sessions {
         self.live.iter().map(|(node, live)| (node, live.session))
     }
 
-    /// Registers an agent. Returns false if its node does not belong to the cluster. An earlier session of the node is
+    /// Registers an agent. Returns false if its node does not belong to the cluster, or is too old for it. An earlier session of the node is
     /// closed: its agent is another process, or has lost its connection.
     pub fn register(&mut self, view: &View, node: NodeId, with: Registration, now: Timestamp) -> bool {
         let session = with.session;
         if view.node(&node).is_none() {
             self.closes.push(Close { node, session, reason: CloseReason::NodeRemoved });
+            return false;
+        }
+        if with.description.version < crate::version::of(view) {
+            self.closes.push(Close { node, session, reason: CloseReason::TooOld });
             return false;
         }
         let now = self.awake.counted(now);
@@ -243,6 +250,15 @@ impl Sessions {
             self.queue.insert((until, node));
         }
         true
+    }
+
+    /// Closes the sessions of nodes below a version. One can have begun while the rise was being committed.
+    fn close_older(&mut self, version: Version) {
+        let older = self.live.iter().filter(|(_, live)| live.description.version < version);
+        for (node, session) in Vec::from_iter(older.map(|(node, live)| (*node, live.session))) {
+            self.ended(node, session, false);
+            self.closes.push(Close { node, session, reason: CloseReason::TooOld });
+        }
     }
 
     fn forget_silence(&mut self, node: &NodeId) {
@@ -324,6 +340,7 @@ impl ControlLoop for Sessions {
                     self.set_period(cluster.spec.heartbeat_period, cluster.meta.updated_at);
                 }
                 self.set_node_down_grace(cluster.spec.node_down_grace);
+                self.close_older(cluster.version);
             }
             (Event::Created(_), Object::Node(node)) => {
                 let fresh = node.status.state != NodeState::Down && !self.live.contains_key(&node.id);

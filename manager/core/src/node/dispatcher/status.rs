@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_types::container::user_namespace::USERNS_LEVEL;
 use swarm_types::id::{NodeId, TaskId};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -64,7 +63,7 @@ impl Statuses {
     ) -> Verdict {
         let Some(task) = view.task(&id) else { return Verdict::NoSuchTask };
         let known = self.newer.get(&id).unwrap_or(&task.status);
-        explain_userns(view, task, known, &mut reported);
+        explain_userns(task, known, &mut reported);
         keep_confirmed(known, &mut reported);
         if task.node != *node || !may_follow(known, &reported) {
             return Verdict::Ignored;
@@ -127,16 +126,12 @@ fn keep_confirmed(known: &TaskStatus, reported: &mut TaskStatus) {
     }
 }
 
-/// Adds the reason why a container has no user namespace if its node is too old to have any, or to report that. The reason
-/// stays when the node is upgraded, as the container does.
-fn explain_userns(view: &View, task: &Task, known: &TaskStatus, reported: &mut TaskStatus) {
-    let Some(container) = &mut reported.container else { return };
-    if !task.spec.container.privileges.userns.is_own() || !container.without_userns.is_empty() {
-        return;
-    }
-    if view.node(&task.node).is_some_and(|node| node.description.container_level < USERNS_LEVEL) {
-        container.without_userns = "it was started by an older swarmd".into();
-    } else if let Some(before) = &known.container {
+/// Keeps the stored reason why a container has no user namespace: its node knows none for one that predates them.
+fn explain_userns(task: &Task, known: &TaskStatus, reported: &mut TaskStatus) {
+    if let (Some(container), Some(before)) = (&mut reported.container, &known.container)
+        && task.spec.container.privileges.userns.is_own()
+        && container.without_userns.is_empty()
+    {
         container.without_userns.clone_from(&before.without_userns);
     }
 }

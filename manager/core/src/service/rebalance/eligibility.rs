@@ -43,7 +43,7 @@ pub(super) fn obstacle(view: &View, service: &Service) -> Option<&'static str> {
         let mut tasks = view
             .tasks_of_service(&service.id)
             .filter(|task| task.is_wanted() && task.status.state == TaskState::Running);
-        tasks.find_map(|task| anonymous::risk(view, task))
+        tasks.find_map(|task| anonymous::risk(task))
     }
 }
 

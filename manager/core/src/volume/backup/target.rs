@@ -10,17 +10,15 @@ use std::sync::Arc;
 use swarm_types::volume::Volume;
 use swarm_types::volume::backup::{BackupTarget, VolumeBackups};
 
-use super::LEVEL;
-use crate::control::{Denied, all_managers_know, cluster};
+use crate::control::{Denied, cluster};
 use crate::store::Draft;
 
 /// Stores the place for backups. An empty password keeps the present one.
 ///
 /// # Errors
-/// Fails if there is no cluster, or a manager is too old.
+/// Fails if there is no cluster.
 pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied> {
     let mut cluster = cluster::get(draft)?;
-    all_managers_know(draft, LEVEL)?;
     let before = std::mem::replace(&mut cluster.backup_target, target.clone());
     if cluster.backup_target.password.is_empty() {
         cluster.backup_target.password = before.password;
@@ -41,13 +39,12 @@ pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied
 /// Returns the cluster's password for repositories. If it has none yet, stores `new`.
 ///
 /// # Errors
-/// Fails if there is no cluster, or a manager is too old.
+/// Fails if there is no cluster.
 pub fn ensure_password(draft: &mut Draft, new: &str) -> Result<String, Denied> {
     let mut cluster = cluster::get(draft)?;
     if !cluster.backup_target.password.is_empty() {
         return Ok(cluster.backup_target.password);
     }
-    all_managers_know(draft, LEVEL)?;
     new.clone_into(&mut cluster.backup_target.password);
     draft.put_cluster(cluster);
     Ok(new.to_owned())

@@ -16,9 +16,7 @@ use swarm_types::node::{Node, NodeState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
-use swarm_types::volume::directory::{
-    Directory, DirectoryCopy, LEVEL, Origin, PathReport, is_tracked, sources,
-};
+use swarm_types::volume::directory::{Directory, DirectoryCopy, Origin, PathReport, is_tracked, sources};
 
 use super::{home, stored};
 use crate::scheduler::filter::fits_forever;
@@ -51,7 +49,7 @@ pub fn is_unplaced(task: &Task) -> bool {
 
 /// Returns the nodes that report on directories when they are ready.
 pub(super) fn reporting(view: &View) -> impl Iterator<Item = &Arc<Node>> {
-    view.nodes().filter(|node| node.description.container_level >= LEVEL).take(MAX_NODES)
+    view.nodes().take(MAX_NODES)
 }
 
 fn reachable(view: &View) -> impl Iterator<Item = &Arc<Node>> {

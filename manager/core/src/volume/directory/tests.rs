@@ -14,11 +14,11 @@ use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::testing::service;
-use swarm_types::volume::directory::{LEVEL, PathReport};
+use swarm_types::volume::directory::PathReport;
 
 use super::choice::choose;
 use super::survey::Survey;
-use crate::testbed::{Loops, Testbed};
+use crate::testbed::Testbed;
 use crate::volume::left::{Change, effects};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -242,39 +242,4 @@ fn the_only_replica_keeps_its_directory_in_another_slot() {
         world.deploy(spec("db", replicas, false));
     }
     assert_eq!((world.wanted(&id)[0].slot, world.nodes(&id).as_str()), (1, "b"));
-}
-
-/// Such a node rejects the tasks, whose history then no longer shows the one that ran.
-#[test]
-fn an_older_node_creates_no_directory_and_is_tried_at_the_restart_delay() {
-    for history in [0, 5] {
-        let mut world = World::new(&[], FILES);
-        for name in ["a", "b", "c"] {
-            world.bed.edit_node(name, |node| node.description.container_level = LEVEL - 1);
-        }
-        let id = world.deploy(spec("db", 1, false));
-        let bed = &mut world.bed;
-        // The leader of the upgrade finds no record.
-        let mut cluster = Cluster { id: "c".into(), ..Cluster::default() };
-        cluster.spec.task_history_limit = history;
-        bed.change(|draft| assert!(draft.put_cluster(cluster)));
-        bed.loops = Loops::restore(&bed.view());
-        bed.set_state("a", NodeState::Down);
-        let mut rejected = 0;
-        for _ in 0..300 {
-            bed.passes();
-            for task in
-                bed.view().tasks_of_service(&id).filter(|task| task.status.state == TaskState::Assigned)
-            {
-                assert_ne!(task.spec.container.mounts, [bind("/srv/", false)]);
-                let mut task = Task::clone(task);
-                (task.status.state, task.status.applied_at) = (TaskState::Rejected, bed.now);
-                task.status.set_err(TaskReason::NoBindSource, "missing");
-                bed.change(|draft| assert!(draft.put_task(task)));
-                rejected += 1;
-            }
-            bed.now = bed.now.plus(SECOND / 5);
-        }
-        assert!((3..=15).contains(&rejected), "{rejected} tasks in a minute");
-    }
 }

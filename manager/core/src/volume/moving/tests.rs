@@ -348,18 +348,10 @@ fn only_a_volume_that_needs_reflinks_moves_within_its_node() {
 }
 
 #[test]
-fn a_move_is_refused_if_the_node_is_old_or_has_data_from_before_a_failover() {
+fn a_move_is_refused_if_the_node_has_data_from_before_a_failover() {
     let mut m = Moving::begin();
     m.end();
     let (id, to) = (m.id, m.moving.to);
-    for snapshots in [false, true] {
-        let mut draft = m.draft(|volume| volume.spec.snapshots = snapshots);
-        let mut node = Node::clone(draft.node(&to).unwrap());
-        node.description.container_level = LEVEL - 1;
-        draft.put_node(node);
-        let is_refused = begin(&mut draft, &id, to).is_err_and(|e| e.to_string().ends_with("upgrade it"));
-        assert_eq!(is_refused, snapshots);
-    }
     let after_failover = |kept_as: Option<String>| {
         let failover = Failover { kept_as, ..Failover::default() };
         begin(&mut m.draft(|volume| volume.failovers = [(to, failover)].into()), &id, to)

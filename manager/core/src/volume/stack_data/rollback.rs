@@ -16,13 +16,13 @@ use swarm_types::service::pre_deploy::{Run, RunState, Step};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
-use swarm_types::volume::snapshot::{DeploySnapshot, LEVEL};
+use swarm_types::volume::snapshot::DeploySnapshot;
 use swarm_types::volume::{Purpose, Volume};
 
 use super::{failed, services_of, volumes_of};
 use crate::context::Context;
+use crate::control::Denied;
 use crate::control::apply::Applied;
-use crate::control::{Denied, all_managers_know};
 use crate::orchestrator::dirty::is_dirty;
 use crate::stack::{self, is_in};
 use crate::store::{Draft, View};
@@ -76,7 +76,6 @@ pub fn begin(
     request: &Request,
     ctx: &mut Context<'_>,
 ) -> Result<(Vec<Applied>, Vec<String>), Denied> {
-    all_managers_know(draft, LEVEL)?;
     failed::reset(draft, &request.stack);
     let snapshots = snapshots(draft, request)?;
     let applied = stack::control::apply(draft, &request.changes, ctx)?;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
 use swarm_types::task::volume::{Owner, volumes};
-use swarm_types::volume::snapshot::LEVEL;
 
 use super::failover::awaits_return;
 use super::group::Group;
@@ -24,9 +23,6 @@ use crate::volume::moving::excluded;
 pub(crate) fn misfit(view: &View, group: &Group, node: &Arc<Node>) -> Option<String> {
     if let Some(reason) = filter::ready(node) {
         return Some(reason.to_string());
-    }
-    if node.description.container_level < LEVEL {
-        return Some(format!("swarmd {} does not support snapshots", node.description.engine_version));
     }
     if group.volumes.iter().any(|volume| awaits_return(volume, &node.id)) {
         return Some("its data from before a failover has not been set aside yet".into());

@@ -14,12 +14,11 @@ use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::text::duration;
 use swarm_types::valid;
 use swarm_types::volume::Volume;
-use swarm_types::volume::snapshot::LEVEL;
 use swarm_types::volume::standby::{Standby, lease_for};
 
 use super::group::Group;
 use super::{failover_time, longest_needed, name_of, newest_node, removal, unfit_service};
-use crate::control::{Denied, all_managers_know};
+use crate::control::Denied;
 use crate::store::{Draft, View};
 use crate::volume::control::users;
 use crate::volume::standby::control_loop::is_replaceable;
@@ -47,10 +46,6 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
         return Ok(Vec::new());
     }
     valid::volume(&volume.spec)?;
-    if volume.spec.needs_reflinks(false) {
-        all_managers_know(draft, LEVEL)?;
-        check_node(draft, &volume)?;
-    }
     let mut warnings = Vec::new();
     if volume.spec.standby == 0 {
         removal::check_data_survives(draft, &before)?;
@@ -62,18 +57,6 @@ pub fn update(draft: &mut Draft, id: &VolumeId, settings: Settings) -> Result<Ve
     }
     draft.put_volume(volume);
     Ok(warnings)
-}
-
-/// Fails if the tasks could not stay with their data, because its node is too old.
-fn check_node(view: &View, volume: &Volume) -> Result<(), Denied> {
-    let node = newest_node(volume).and_then(|node| view.node(&node));
-    let Some(node) = node.filter(|node| node.description.container_level < LEVEL) else { return Ok(()) };
-    Err(Denied::Precondition(format!(
-        "volume {} is on node {}, whose swarmd {} does not support snapshots: upgrade it first",
-        name_of(volume),
-        node.display_name(),
-        node.description.engine_version
-    )))
 }
 
 /// Returns what a standby copy changes for the tasks of a volume, and what would keep it from helping.

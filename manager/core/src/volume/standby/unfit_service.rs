@@ -10,14 +10,10 @@ use swarm_types::id::ServiceId;
 use swarm_types::node::Node;
 use swarm_types::service::ServiceSpec;
 use swarm_types::template::task::{self as template, Fields};
-use swarm_types::volume::standby::MAX_LAG_LABEL;
 
 use super::name_of;
 use crate::control::Denied;
 use crate::store::View;
-
-/// Feature level of managers that limit the lag of a failover.
-const MAX_LAG_LEVEL: u32 = 4;
 
 /// Fails if a service keeps the volume from having a standby copy.
 pub(super) fn check_volume(view: &View, name: &str) -> Result<(), Denied> {
@@ -26,20 +22,8 @@ pub(super) fn check_volume(view: &View, name: &str) -> Result<(), Denied> {
 
 /// Fails if the service cannot use one of its volumes, because that has a standby copy.
 pub(crate) fn check_service(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
-    check_max_lag(view, id, spec)?;
     let mut with_standby = view.volumes().filter(|volume| volume.standby.is_some());
     with_standby.try_for_each(|volume| check(view, id, spec, name_of(volume)))
-}
-
-/// Fails if the service gets a limit for the lag of a failover while a manager would ignore it.
-fn check_max_lag(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
-    let limit = spec.annotations.labels.get(MAX_LAG_LABEL);
-    let stored = view.service(id).and_then(|service| service.spec.annotations.labels.get(MAX_LAG_LABEL));
-    if limit.is_none() || limit == stored {
-        return Ok(());
-    }
-    crate::control::all_managers_know(view, MAX_LAG_LEVEL)
-        .map_err(|why| Denied::Precondition(format!("label {MAX_LAG_LABEL}: {why}")))
 }
 
 fn check(view: &View, id: &ServiceId, spec: &ServiceSpec, name: &str) -> Result<(), Denied> {
@@ -86,19 +70,4 @@ fn is_named_on(node: &Node, id: &ServiceId, spec: &ServiceSpec, source: &str, na
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_limit_for_the_lag_needs_managers_that_apply_it() {
-        let mut spec = swarm_types::testing::service("db").build();
-        spec.annotations.labels.insert(MAX_LAG_LABEL.into(), "10s".into());
-        for (level, is_accepted) in [(3, false), (4, true)] {
-            let mut node = swarm_types::testing::manager("m1");
-            (node.description.container_level, node.description.engine_version) = (level, "0.2.0".into());
-            let mut world = crate::testbed::Testbed::new(&[]);
-            world.node(node);
-            assert_eq!(check_service(&world.view(), &"db".into(), &spec).is_ok(), is_accepted);
-        }
-    }
-}
+mod tests {}

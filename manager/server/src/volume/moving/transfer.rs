@@ -116,9 +116,8 @@ impl Transfer {
         &mut self,
         snapshot: SnapshotId,
         base: Option<SnapshotId>,
-        accepts_delta: bool,
     ) -> Result<(), Status> {
-        self.pass(Pass { in_use: true, snapshot: Some(snapshot), base, accepts_delta }, |_| {}).await?;
+        self.pass(Pass { in_use: true, snapshot: Some(snapshot), base, accepts_delta: true }, |_| {}).await?;
         self.put().await
     }
 

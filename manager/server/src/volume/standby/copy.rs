@@ -15,7 +15,7 @@ use swarm_proto::v1;
 use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::node::NodeState;
 use swarm_types::time::Timestamp;
-use swarm_types::volume::snapshot::{LEVEL, SnapshotKind};
+use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_types::volume::standby::COPY_EVERY;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -65,11 +65,9 @@ async fn start_copies(shared: &Arc<Shared>) {
     }
 }
 
-/// True if the node answers calls about snapshots. A released one would put a snapshot in the place of its volume.
+/// True if the node answers calls about snapshots.
 fn is_usable(view: &View, node: &NodeId) -> bool {
-    view.node(node).is_some_and(|node| {
-        node.status.state == NodeState::Ready && node.description.container_level >= LEVEL
-    })
+    view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
 }
 
 /// True if both nodes are usable, and still the holder and the standby node of all volumes.

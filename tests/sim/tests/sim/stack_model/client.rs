@@ -65,7 +65,7 @@ impl World {
             {
                 cluster.given_up.insert(service.spec.annotations.name.clone());
             }
-            service.versions = history::list(&view, service).unwrap();
+            service.versions = history::list(&view, service);
         }
         cluster
     }

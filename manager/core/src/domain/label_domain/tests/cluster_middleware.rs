@@ -156,32 +156,6 @@ fn a_domain_that_changes_its_path_can_name_a_login_service() {
 }
 
 #[test]
-fn an_older_node_is_named_for_a_list_in_a_middleware() {
-    let mut world = founded();
-    add(&mut world, &[("local.ipallowlist.sourcerange", "10.0.0.0/8")]).unwrap();
-    let spec = with_domain("web", "a.example,middleware=local");
-    world.create(spec.clone());
-    let mut old = testing::manager("m2");
-    (old.description.container_level, old.description.engine_version) = (2, "0.1.0".into());
-    world.run(|draft, _| Ok(draft.put_node(old))).unwrap();
-    let warnings = domain::control::access_warnings(&world.store.view(), &spec).join("\n");
-    assert!(warnings.contains("rejects all clients of a.example"), "{warnings}");
-}
-
-#[test]
-fn a_node_without_domains_is_not_reported_to_reject_clients() {
-    let mut world = founded();
-    let mut old = testing::node("w9");
-    (old.description.container_level, old.description.engine_version) = (1, "0.1.0".into());
-    world.run(|draft, _| Ok(draft.put_node(old))).unwrap();
-    let warnings =
-        |text: &str| domain::control::access_warnings(&world.store.view(), &with_domain("web", text));
-    let restricted = warnings("a.example,from=10.0.0.0/8");
-    assert!(restricted.len() == 1 && restricted[0].ends_with("upgrade or reboot it"), "{restricted:?}");
-    assert_eq!(warnings("a.example"), [""; 0]);
-}
-
-#[test]
 fn a_site_follows_a_login_service_that_has_only_a_published_port() {
     let mut world = founded();
     add(&mut world, &[("in.forwardauth.address", "http://sso:4180")]).unwrap();

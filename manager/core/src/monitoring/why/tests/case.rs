@@ -220,10 +220,6 @@ const LIMITS: &[Case] = &[
 ];
 
 const REQUIREMENTS: &[Case] = &[
-    ("swarmd too old on 2 nodes", "on w1: upgrade swarmd", |w| {
-        both(w, |node| node.description.container_level = 0);
-        run(w, web().with(|_, task| task.node_bridge = true));
-    }),
     ("does not allow tasks with host access", "on w1: restart swarmd with --allow-host-access", |w| {
         run(w, web().with(|_, task| task.container.privileges.privileged = true));
     }),

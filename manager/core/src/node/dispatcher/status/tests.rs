@@ -192,26 +192,18 @@ fn repeated_reports_of_one_state_are_written_now_and_then() {
 }
 
 #[test]
-fn a_container_of_an_older_node_has_no_user_namespace_also_after_the_upgrade() {
-    let with_level = |view: &View, level: u32| {
-        let mut draft = Draft::new(view.clone(), Timestamp(9));
-        let mut task = Task::clone(view.task(&"t".into()).unwrap());
-        std::sync::Arc::make_mut(&mut task.spec).container.privileges.userns =
-            swarm_types::container::user_namespace::Userns::Private;
-        draft.put_task(task);
-        let mut node = swarm_types::node::Node { id: "n".into(), ..Default::default() };
-        node.description.container_level = level;
-        draft.put_node(node);
-        View::clone(&draft)
+fn the_stored_reason_for_a_missing_user_namespace_stays() {
+    let mut draft = Draft::new(world(), Timestamp(9));
+    let mut task = Task::clone(draft.task(&"t".into()).unwrap());
+    std::sync::Arc::make_mut(&mut task.spec).container.privileges.userns =
+        swarm_types::container::user_namespace::Userns::Private;
+    draft.put_task(task);
+    let running = |why: &str| {
+        let container = ContainerStatus { without_userns: why.into(), ..ContainerStatus::default() };
+        TaskStatus { container: Some(container), ..reported(TaskState::Running) }
     };
-    let running = TaskStatus { container: Some(ContainerStatus::default()), ..reported(TaskState::Running) };
-    for (level, reason) in [(USERNS_LEVEL, ""), (USERNS_LEVEL - 1, "it was started by an older swarmd")] {
-        let (mut statuses, mut view) = (Statuses::default(), with_level(&world(), level));
-        assert_eq!(take(&mut statuses, &view, running.clone()), Verdict::Commit);
-        commit(&mut statuses, &mut view);
-        let stored = view.task(&"t".into()).unwrap().status.container.clone().unwrap();
-        assert_eq!(stored.without_userns, reason);
-        let upgraded = with_level(&view, USERNS_LEVEL);
-        assert_eq!(take(&mut statuses, &upgraded, running.clone()), Verdict::Ignored);
-    }
+    let (mut statuses, mut view) = (Statuses::default(), View::clone(&draft));
+    assert_eq!(take(&mut statuses, &view, running("it was started by an older swarmd")), Verdict::Commit);
+    commit(&mut statuses, &mut view);
+    assert_eq!(take(&mut statuses, &view, running("")), Verdict::Ignored);
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use swarm_manager_core::image;
 use swarm_manager_core::volume::standby::CopyJob;
 use swarm_proto::v1;
-use swarm_types::id::{NodeId, SnapshotId};
+use swarm_types::id::SnapshotId;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
@@ -14,8 +14,6 @@ use crate::image::transfer::{OFFER_TIMEOUT, client};
 use crate::shared::Shared;
 use crate::volume::moving::Route;
 
-/// Level from which nodes offer and fetch snapshots, and accept deltas.
-const LEVEL: u32 = 4;
 /// Time for which the relay is used after a direct transfer has failed. Each attempt on a closed port delays a copy by seconds.
 const DIRECT_AGAIN: Duration = Duration::from_secs(300);
 
@@ -28,10 +26,6 @@ pub(super) struct Transport {
     direct_failed_at: Option<Instant>,
 }
 
-fn has_level(shared: &Shared, node: &NodeId) -> bool {
-    shared.state.view().node(node).is_some_and(|node| node.description.container_level >= LEVEL)
-}
-
 impl Transport {
     /// Gives the standby node the snapshot of each volume of the job.
     pub(super) async fn send(
@@ -41,9 +35,7 @@ impl Transport {
         id: SnapshotId,
     ) -> Result<(), Status> {
         let (mut names, mut failure) = (job.volumes.clone(), None);
-        let is_direct = has_level(shared, &job.from)
-            && has_level(shared, &job.to)
-            && self.direct_failed_at.is_none_or(|at| at.elapsed() >= DIRECT_AGAIN);
+        let is_direct = self.direct_failed_at.is_none_or(|at| at.elapsed() >= DIRECT_AGAIN);
         if is_direct {
             let results = send_all(shared, job, None, &names, id).await;
             names.clear();
@@ -106,7 +98,7 @@ async fn send_one(
         let sent = match relay {
             Some(route) => {
                 let mut transfer = route.transfer(shared, name, true).await?;
-                transfer.copy_snapshot(id, base, has_level(shared, &job.to)).await
+                transfer.copy_snapshot(id, base).await
             }
             None => send_directly(shared, job, name, id, base).await,
         };

@@ -1,6 +1,6 @@
 //! Fields of encoded messages.
 
-use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
+use prost::encoding::{WireType, decode_key, decode_varint};
 
 /// One field, or one element of a repeated field.
 #[derive(Clone, Copy)]
@@ -10,8 +10,6 @@ pub(super) struct Field<'a> {
     pub(super) varint: Option<u64>,
     /// Content of a string or a message.
     pub(super) content: &'a [u8],
-    /// The whole field, with its key.
-    pub(super) encoded: &'a [u8],
 }
 
 /// Returns the fields of a message, up to the first malformed one.
@@ -30,17 +28,7 @@ pub(super) fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Field<'_>> {
             WireType::StartGroup | WireType::EndGroup => return None,
         };
         let (content, rest) = rest.split_at_checked(length)?;
-        let encoded = &bytes[..bytes.len() - rest.len()];
         bytes = rest;
-        Some(Field { number, varint, content, encoded })
+        Some(Field { number, varint, content })
     })
-}
-
-/// Encodes a message as a field.
-pub(super) fn nested(number: u32, content: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    encode_key(number, WireType::LengthDelimited, &mut out);
-    encode_varint(content.len() as u64, &mut out);
-    out.extend(content);
-    out
 }

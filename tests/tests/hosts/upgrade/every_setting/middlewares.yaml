@@ -1,1 +1,0 @@
-http: {middlewares: {gzip: {compress: {}}}}
