@@ -13,7 +13,6 @@ mod external;
 pub(crate) mod fields;
 mod prune;
 mod refusal;
-pub mod released;
 mod rollback;
 mod volume;
 
@@ -47,8 +46,6 @@ pub struct Cluster {
     pub services: Vec<Service>,
     /// The managers' record of the stack, if they have one.
     pub record: Option<Stack>,
-    /// True if the managers record deploys and finish them.
-    pub keeps_deploys: bool,
     /// Names of the services with a task that has failed and is not restarted.
     pub given_up: BTreeSet<String>,
     /// Names of the secrets whose content differs from that in the stack's files.

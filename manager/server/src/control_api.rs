@@ -4,7 +4,7 @@
 mod address;
 mod admin_certificate;
 mod alert;
-mod apply;
+pub(crate) mod apply;
 mod backup;
 mod cluster;
 mod data;
@@ -17,7 +17,6 @@ mod middleware;
 mod network;
 mod node;
 mod rebalance;
-mod released_stack;
 mod served_domains;
 mod service;
 mod stack;

@@ -104,10 +104,16 @@ async fn lead(shared: &Arc<Shared>, term: u64, again: bool) {
         },
     }
     tracing::info!("this manager is now the leader");
+    shared.begin_time();
+    tokio::select! {
+        _ = status.wait_for(over) => return,
+        migrated = crate::migration::run(shared) => if let Err(e) = migrated {
+            return leads_later(&e, true);
+        },
+    }
     let (view, events) = shared.state.attach_leader();
     crate::volume::standby::lease::begin(shared, term, &view);
     let inputs = shared.leader.open(term);
-    shared.begin_time();
     let core = Leader::new(&view, shared.now(), shared.new_seed()).after(former(shared));
     let spread = size::spread(&view);
     drop(view);

@@ -15,6 +15,7 @@ mod domain;
 pub mod image;
 pub mod leader;
 pub mod manager;
+mod migration;
 pub mod monitoring;
 pub mod node;
 pub mod raft;

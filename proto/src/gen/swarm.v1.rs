@@ -6772,7 +6772,7 @@ pub struct ListDataRequest {
     /// Includes superseded versions.
     #[prost(bool, tag = "2")]
     pub all: bool,
-    /// Omits the configs `STACK.removed` that managers derive from the records of stacks for clients before 0.6.0.
+    /// Read only by managers of 0.6.0, which otherwise list a config `STACK.removed` for each stack.
     #[prost(bool, tag = "1400")]
     pub knows_stacks: bool,
 }
@@ -7360,7 +7360,7 @@ pub struct ApplyRequest {
         ::prost::alloc::string::String,
         ServiceSafeguards,
     >,
-    /// Meaning of the changes for a stack. Set it only if ListStacks returns `keeps_deploys`.
+    /// Meaning of the changes for a stack.
     #[prost(message, optional, tag = "1400")]
     pub intent: ::core::option::Option<StackIntent>,
 }
@@ -7434,7 +7434,7 @@ pub struct ListStacksRequest {
 pub struct ListStacksResponse {
     #[prost(message, repeated, tag = "1")]
     pub stacks: ::prost::alloc::vec::Vec<Stack>,
-    /// False until all managers can store the records.
+    /// Always true.
     #[prost(bool, tag = "2")]
     pub keeps_deploys: bool,
 }

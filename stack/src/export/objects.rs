@@ -8,7 +8,6 @@ use swarm_types::id::NetworkId;
 use swarm_types::meta::Labels;
 use swarm_types::network::{NetworkDriver, NetworkSpec, SubnetSpec};
 use swarm_types::service::{DependencyCondition, Service};
-use swarm_types::stack::released::removal_record;
 use swarm_types::volume::backup::{BackupMethod, BackupPolicy, Keep};
 use swarm_types::volume::{LOCAL, VolumeSpec};
 
@@ -199,10 +198,9 @@ impl<'a> Objects<'a> {
     }
 
     fn data_names(&self, kind: DataKind) -> impl Iterator<Item = String> {
-        let record = self.stack.filter(|_| kind == DataKind::Config).map(removal_record);
         let all =
             self.cluster.data.iter().filter(move |data| data.kind == kind).map(|data| &data.spec.annotations);
-        let own = all.filter(move |one| self.is_own(&one.labels) && record.as_ref() != Some(&one.name));
+        let own = all.filter(move |one| self.is_own(&one.labels));
         own.map(|one| one.name.clone()).chain(self.references(kind).map(|reference| reference.name.clone()))
     }
 }

@@ -30,7 +30,7 @@ impl fmt::Display for Needed {
 }
 
 /// Returns the objects that a stored spec needs.
-pub(super) fn needs<'a>(spec: &'a ServiceSpec, cluster: &'a Cluster) -> impl Iterator<Item = Needed> {
+fn needs<'a>(spec: &'a ServiceSpec, cluster: &'a Cluster) -> impl Iterator<Item = Needed> {
     let data = spec.task.container.data.iter().map(|data| Needed::Data(data.kind, data.name.clone()));
     let certificates =
         spec.certificates.values().map(|secret| Needed::Data(DataKind::Secret, secret.clone()));
@@ -43,7 +43,7 @@ pub(super) fn needs<'a>(spec: &'a ServiceSpec, cluster: &'a Cluster) -> impl Ite
 }
 
 /// Takes the removals of these objects out of a plan.
-pub(super) fn spare(plan: &mut Plan, needed: &BTreeSet<Needed>) {
+fn spare(plan: &mut Plan, needed: &BTreeSet<Needed>) {
     plan.steps.retain(|step| {
         let object = match step {
             Step::RemoveData(kind, name) => Needed::Data(*kind, name.clone()),

@@ -2,24 +2,18 @@
 
 use swarm_types::service::ServiceSpec;
 
-use super::{Cluster, Plan, Step, prune, released};
+use super::{Cluster, Plan, Step, prune};
 use crate::specs::StackSpec;
 
 /// Returns the reasons why a plan cannot be applied, each with its remedy.
 pub fn refusals(stack: &StackSpec, cluster: &Cluster, plan: &Plan) -> Vec<String> {
     let mut all: Vec<String> = plan.steps.iter().filter_map(other_mode).collect();
-    let is_pruned = plan.steps.iter().any(|step| matches!(step, Step::RemoveService(_)));
-    if is_pruned && !released::defers_removals(plan, cluster) {
+    if plan.steps.iter().any(|step| matches!(step, Step::RemoveService(_))) {
         return all;
     }
     for old in prune::leftovers(stack, cluster) {
         let name = &old.spec.annotations.name;
-        let remedy = match is_pruned {
-            true => format!(
-                "is removed only after the pre-deploy steps: remove it first (`swarmctl service rm {name}`), or use another one"
-            ),
-            false => "is no longer in the files: add --prune to remove it".to_owned(),
-        };
+        let remedy = "is no longer in the files: add --prune to remove it";
         all.extend(stack.services.iter().filter_map(|new| {
             let (what, taker) = (contested(&old.spec, &new.spec)?, &new.spec.annotations.name);
             Some(format!("service {taker} needs {what}, which is already in use by service {name}. That service {remedy}"))

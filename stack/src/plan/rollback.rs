@@ -2,9 +2,9 @@
 
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
-use swarm_types::stack::{DeployState, Stack};
+use swarm_types::stack::{DeployState, Stack, unrecorded};
 
-use super::{Cluster, Step, released};
+use super::{Cluster, Step};
 
 /// Change that returns a service to its state before the last deploy.
 #[derive(Debug, Clone, Copy)]
@@ -20,13 +20,15 @@ pub enum Return<'a> {
 /// Returns the number of the last deploy of a stack, even if it was rolled back since.
 pub fn last_deploy(stack: &str, cluster: &Cluster) -> u64 {
     let recorded = cluster.record.as_ref().map_or(0, Stack::last_number);
-    recorded.max(released::last_deploy(stack, cluster))
+    recorded.max(unrecorded::last_deploy(cluster.services_of(stack)))
 }
 
 /// Returns the number of the deploy to which a rollback of deploy `number` returns, which is the last one or the next. For the
 /// next, the managers may choose a later one.
 pub fn return_point(stack: &str, cluster: &Cluster, number: u64) -> u64 {
-    let Some(record) = &cluster.record else { return released::last_good(stack, cluster, number) };
+    let Some(record) = &cluster.record else {
+        return unrecorded::last_good(&Vec::from_iter(cluster.services_of(stack)), number);
+    };
     let has_ended_well = |state| matches!(state, DeployState::Succeeded | DeployState::Undone);
     let moves = record.deploys.last().is_some_and(|last| number > last.number && has_ended_well(last.state));
     record.return_point.as_ref().filter(|_| !moves).map_or(number.saturating_sub(1), |point| point.deploy)
@@ -50,9 +52,7 @@ fn changed_after<'a>(stack: &'a str, cluster: &'a Cluster, good: u64) -> impl It
 
 /// True if nothing is left of the deploys after `good`.
 pub fn is_undone(stack: &str, cluster: &Cluster, good: u64) -> bool {
-    let recorded = cluster.record.iter().flat_map(Stack::removed_services).map(|removed| removed.deploy);
-    let in_config = released::find(stack, cluster).and_then(released::to_restore);
-    recorded.chain(in_config).all(|deploy| deploy <= good)
+    cluster.record.iter().flat_map(Stack::removed_services).all(|removed| removed.deploy <= good)
         && changed_after(stack, cluster, good).next().is_none()
 }
 
@@ -71,28 +71,19 @@ pub(super) fn accepts_failure(stack: &str, cluster: &Cluster, steps: &[Step]) ->
 /// # Errors
 /// They are already undone, or a service was changed by hand since. The error is a message for the user.
 pub fn way_back<'a>(stack: &'a str, cluster: &'a Cluster, good: u64) -> Result<Vec<Return<'a>>, String> {
-    let last = last_deploy(stack, cluster);
-    if is_undone(stack, cluster, good) {
-        let why = match last {
-            0 => "was not deployed by `swarmctl stack deploy`",
-            _ => "was already rolled back to the state before its last deploy",
-        };
-        return Err(format!(
-            "stack {stack} {why}: there is nothing to roll back; deploy the files you want instead"
-        ));
-    }
-    let way: Result<Vec<_>, _> =
-        changed_after(stack, cluster, good).map(|service| step(service, good)).collect();
-    let is_first = match &cluster.record {
-        Some(record) => record.return_point.is_none(),
-        None => last == 1 && !way.as_ref().is_ok_and(|way| released::has_older_state(stack, cluster, way)),
+    let nothing = |why: &str| {
+        Err(format!("stack {stack} {why}: there is nothing to roll back; deploy the files you want instead"))
     };
-    if is_first {
+    let Some(record) = &cluster.record else { return nothing("was not deployed by `swarmctl stack deploy`") };
+    if is_undone(stack, cluster, good) {
+        return nothing("was already rolled back to the state before its last deploy");
+    }
+    if record.return_point.is_none() {
         return Err(format!(
             "stack {stack} was deployed only once: there is nothing to roll back to; `stack rm` removes it"
         ));
     }
-    way
+    changed_after(stack, cluster, good).map(|service| step(service, good)).collect()
 }
 
 fn step(service: &Service, good: u64) -> Result<Return<'_>, String> {

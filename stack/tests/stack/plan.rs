@@ -1,17 +1,16 @@
 //! Plans of deploys, applied to a simulated cluster.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_stack::StackSpec;
-use swarm_stack::plan::released::{self, RESTORED_LABEL, Record};
 use swarm_stack::plan::{
     Cluster, Difference, Needed, Plan, Return, Step, last_deploy, plan, refusals, way_back,
 };
-use swarm_types::data::{Content, DataKind, DataObject, DataSpec};
+use swarm_types::data::{Content, DataKind, DataObject};
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::PublishMode;
 use swarm_types::service::{Mode, Service};
+use swarm_types::stack::{ReturnPoint, Stack};
 use swarm_types::volume::Volume;
 
 use super::specs::stack;
@@ -427,7 +426,10 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
         way_back("shop", cluster, last_deploy("shop", cluster).saturating_sub(1))
             .map(|way| way.into_iter().map(step).collect::<Vec<_>>().join(" "))
     };
+    assert!(way(&cluster).unwrap_err().contains("was not deployed by"));
+    cluster.record = Some(Stack::default());
     assert!(way(&cluster).unwrap_err().contains("deployed only once"));
+    cluster.record = Some(Stack { return_point: Some(ReturnPoint::default()), ..Stack::default() });
     let more = SHOP.replace("db:1}", "db:2}\n  cache: {image: c}");
     deploy(&mut cluster, &shop(&more));
     assert_eq!(way(&cluster).unwrap(), "<shop_db -shop_cache");
@@ -440,39 +442,14 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
 }
 
 #[test]
-fn what_a_deploy_removes_is_kept_until_the_next_change() {
+fn what_a_removed_service_needs_is_kept() {
     let mut cluster = Cluster::default();
     deploy(&mut cluster, &shop(SHOP));
     let less = "services: {db: {image: db:1}}";
-    let mut pruned = plan(&shop(less), &cluster, true).unwrap();
-    let record = released::keep(&mut pruned, "shop", &cluster, &Default::default());
+    let pruned = deploy(&mut cluster, &shop(less));
     // The secret, the config and the network of the service are kept, because it could not be restored without them.
     assert_eq!(steps(&pruned), ["-shop_web"]);
-    let Record::Written(kept) = record else { panic!("{record:?}") };
-    assert_eq!((kept.revision, kept.services[0].networks.clone()), (2, vec!["shop_front".to_owned()]));
-    let used: BTreeSet<Needed> = pruned.kept.into_iter().collect();
-    cluster.services.retain(|service| service.spec.annotations.name != "shop_web");
-    let mut spec = DataSpec::default();
-    spec.annotations.name = released::name("shop");
-    for (label, value) in [("com.docker.stack.namespace", "shop"), ("swarmd.stack.revision", "2")] {
-        spec.annotations.labels.insert(label.into(), value.into());
-    }
-    put_data(&mut cluster, DataKind::Config, &spec, 1);
-    let next = |text: &str, cluster: &Cluster| {
-        let mut next = plan(&shop(text), cluster, true).unwrap();
-        let record = released::keep(&mut next, "shop", cluster, &used);
-        (steps(&next), record)
-    };
-    assert!(matches!(next(less, &cluster), (steps, Record::Unchanged) if steps.is_empty()));
-    let (then, record) = next("services: {db: {image: db:2}}", &cluster);
-    assert!(matches!(record, Record::Removed));
-    assert_eq!(then[1..], ["-shop_key", "-shop_site", "-shop_front"]);
-    // Only the removals of this deploy can be undone, and only once.
-    let found = released::find("shop", &cluster).unwrap();
-    assert!(way_back("shop", &cluster, last_deploy("shop", &cluster) - 1).unwrap().is_empty());
-    let mut undone = found.clone();
-    undone.spec.annotations.labels.insert(RESTORED_LABEL.into(), "true".into());
-    assert_eq!(released::to_restore(&undone), None);
+    assert_eq!(pruned.kept.len(), 3);
 }
 
 #[test]

@@ -465,60 +465,6 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, line: &str, b
 }
 
 #[tokio::test]
-async fn managers_write_and_read_the_record_of_pruned_services() {
-    use prost::Message;
-    use v1::cluster_change::Change;
-    let apply = |changes: Vec<Change>| v1::ApplyRequest {
-        changes: changes.into_iter().map(|change| v1::ClusterChange { change: Some(change) }).collect(),
-        ..Default::default()
-    };
-    let (kind, record) = (v1::DataKind::Config.into(), "shop.removed".to_owned());
-    let cluster = Cluster::with(1, 0, patient()).await;
-    let (leader, mut admin) = (cluster.leader().await, cluster.any().control());
-    let mut shop =
-        ControlClient::new(connect(&cluster, &leader, &user(&cluster, "operator,stack=shop").await).await);
-    let mut viewer = ControlClient::new(connect(&cluster, &leader, &user(&cluster, "viewer").await).await);
-    let mut original = web("shop");
-    let labels = &mut original.spec.as_mut().unwrap().annotations.as_mut().unwrap().labels;
-    labels.insert("traefik.http.middlewares.a.basicauth.users".into(), "ann:{SHA}MARK".into());
-    shop.create_service(original).await.unwrap();
-    let get = || v1::GetServiceRequest { reference: "shop_web".into() };
-    let before = admin.get_service(get()).await.unwrap().into_inner().entry.unwrap().service.unwrap();
-    assert!(before.stack_scoped);
-
-    // The client sends another spec than the stored one, as an older release does.
-    let lossy = || Change::CreateService(web("shop"));
-    let content: bytes::Bytes =
-        apply(vec![lossy(), Change::CreateService(web("blog"))]).encode_to_vec().into();
-    let annotations =
-        v1::Annotations { name: record.clone(), labels: [(STACK_LABEL.into(), "shop".into())].into() };
-    let spec = v1::DataSpec { annotations: Some(annotations), content: content.clone(), template: false };
-    let write = v1::CreateDataRequest { kind, spec: Some(spec) };
-    assert_eq!(shop.create_data(write.clone()).await.unwrap_err().code(), Code::PermissionDenied);
-    let remove = Change::RemoveService(v1::RemoveServiceRequest { reference: "shop_web".into() });
-    shop.apply(apply(vec![remove, Change::CreateData(write)])).await.unwrap();
-    let update = v1::UpdateDataRequest { kind, reference: record.clone(), ..Default::default() };
-    let forged = v1::UpdateDataRequest { content: Some(content), ..update.clone() };
-    assert_eq!(shop.update_data(forged).await.unwrap_err().code(), Code::PermissionDenied);
-
-    let read = || v1::GetDataRequest { kind, reference: record.clone() };
-    let has = |answer: v1::GetDataResponse| {
-        ["shop_web", "MARK", "blog_web"]
-            .map(|word| String::from_utf8_lossy(&answer.encode_to_vec()).contains(word))
-    };
-    assert_eq!(has(admin.get_data(read()).await.unwrap().into_inner()), [true, true, false]);
-    assert_eq!(has(viewer.get_data(read()).await.unwrap().into_inner()), [true, false, false]);
-
-    let put_labels = [(swarm_types::stack::released::RESTORED_LABEL.into(), "true".into())].into();
-    admin
-        .apply(apply(vec![lossy(), Change::UpdateData(v1::UpdateDataRequest { put_labels, ..update })]))
-        .await
-        .unwrap();
-    let after = admin.get_service(get()).await.unwrap().into_inner().entry.unwrap().service.unwrap();
-    assert_eq!((after.spec, after.stack_scoped), (before.spec, true));
-}
-
-#[tokio::test]
 async fn the_record_of_a_stack_is_limited_and_redacted_as_its_services_are() {
     use prost::Message;
     use v1::cluster_change::Change;

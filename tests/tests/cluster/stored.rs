@@ -1,5 +1,6 @@
 //! Data stored by released programs opens completely with the current ones: see `docs/compatibility.md`.
 
+mod migration;
 mod upgrade;
 
 use std::collections::BTreeMap;

@@ -1,13 +1,11 @@
-//! Upgrade of a cluster from each release to the current programs, node by node and under load: see
-//! `docs/compatibility.md`.
+//! Upgrade of a cluster from the previous release to the current programs, node by node and under load: see
+//! `docs/upgrading.md`.
 
 mod accepted;
-mod cluster_update;
 mod data;
 mod held;
 mod stacks;
 mod trial;
-mod values;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,13 +19,13 @@ use std::time::Instant;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_tests::hosts::{Hosts, Load, TaskRow, Traffic, until};
+use swarm_types::version::Version;
 use tempfile::TempDir;
 
 use crate::network_update::{SERVER, address, head, vip};
-use cluster_update::update_cluster;
 
-/// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
-const RELEASES: &str = "SWARM_OLD_RELEASE";
+/// Variable with the directory of the previous release's programs, plain or compressed by `xz`.
+const PREVIOUS: &str = "SWARM_OLD_RELEASE";
 pub(crate) const NAMES: [&str; 3] = ["swarmd", "swarmd-shim", "swarmctl"];
 pub(crate) const COPY: &str = r#"cat "$1""#;
 const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
@@ -35,67 +33,24 @@ const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 /// Starts the daemon that belongs to the host on which it runs.
 const OWN_DAEMON: &str = "#!/bin/sh\nexec \"${0%/*}/$(cat /proc/sys/kernel/hostname)/swarmd\" \"$@\"\n";
 
+fn with_previous_release(test: fn(Programs)) {
+    match std::env::var_os(PREVIOUS).filter(|dir| !dir.is_empty()) {
+        Some(dir) => test(Programs::unpack(Path::new(&dir))),
+        None => swarm_sys::testing::skip_missing(&format!(
+            "{PREVIOUS} names no directory with the previous release"
+        )),
+    }
+}
+
 #[test]
 fn a_release_is_upgraded_node_by_node() {
-    // The requests of one cluster keep a core busy. With more clusters, a request waits for longer than a stopping
-    // server waits for it, and counts as lost.
-    let cores = std::thread::available_parallelism().unwrap().get();
-    let mut waiting = releases("release", |_| true);
-    while !waiting.is_empty() {
-        let later = waiting.split_off(cores.min(waiting.len()));
-        run_together(waiting, upgrade_from);
-        waiting = later;
-    }
-}
-
-fn with_each_release(test: fn(Programs)) {
-    with_releases("release", |_| true, test);
-}
-
-/// Runs a test with each release of the kind that it is about, at the same time: the clusters mostly wait.
-fn with_releases(kind: &str, is_of_kind: fn(&Programs) -> bool, test: fn(Programs)) {
-    run_together(releases(kind, is_of_kind), test);
-}
-
-struct Release {
-    directory: String,
-    programs: Programs,
-}
-
-fn releases(kind: &str, is_of_kind: fn(&Programs) -> bool) -> Vec<Release> {
-    let variable = std::env::var_os(RELEASES).unwrap_or_default();
-    let dirs = std::env::split_paths(&variable).filter(|dir| !dir.as_os_str().is_empty());
-    let all =
-        dirs.map(|dir| Release { directory: dir.display().to_string(), programs: Programs::unpack(&dir) });
-    let releases: Vec<_> = all.filter(|release| is_of_kind(&release.programs)).collect();
-    if releases.is_empty() {
-        swarm_sys::testing::skip_missing(&format!("{RELEASES} names no directory with a {kind}"));
-    }
-    releases
-}
-
-fn run_together(releases: Vec<Release>, test: fn(Programs)) {
-    std::thread::scope(|all| {
-        for Release { directory, programs } in releases {
-            std::thread::Builder::new().name(directory).spawn_scoped(all, move || test(programs)).unwrap();
-        }
-    });
+    with_previous_release(upgrade_from);
 }
 
 fn upgrade_from(programs: Programs) {
     let began = Instant::now();
     let mut hosts = programs.released_hosts();
     let (web, traffic) = serve(&hosts);
-    // Clusters that 0.2.0 has created apply the rules of their hosts, and have user namespaces and roles.
-    let is_0_1 = programs.is_0_1();
-    if is_0_1 {
-        // The requests to this port go on during the whole upgrade.
-        let deny =
-            "nft 'table inet own { chain i { type filter hook input priority 0; tcp dport 8080 drop; }; }'";
-        assert_eq!(hosts.sh("w1", deny).code, 0);
-        // A released leader logs each report of a node about its networks as a warning.
-        hosts.expect_log(&["8080/tcp would close"]);
-    }
     let upgrade = |hosts: &Hosts, host: &str| {
         programs.upgrade(hosts, host);
         assert_eq!(ids(&hosts.until_running("m1", "web", web.len())), ids(&web), "after {host}");
@@ -103,42 +58,67 @@ fn upgrade_from(programs: Programs) {
     upgrade(&hosts, "w1");
     hosts.use_swarmctl(programs.new.join("swarmctl"));
     everyday_commands(&hosts, "m1", "new-to-old");
+    new_settings_wait(&hosts, "m1", "m1, m2, m3");
     upgrade(&hosts, "m2");
     upgrade(&hosts, "m3");
     // The last old manager follows a new leader: a manager that was stopped does not lead when it is back.
     restart(&hosts, "m1");
     assert_ne!(hosts.until_leader("m1", ""), "m1");
     everyday_commands(&hosts, "m1", "new-by-old");
-    let viewer = format!("admin-cert bob --role viewer -o {}", hosts.scratch().join("early.pem").display());
-    for (via, line) in [("m2", "update --user-namespaces=on"), ("m1", &viewer)] {
-        if is_0_1 {
-            hosts.refused(via, line, "upgrade all managers first");
-        } else {
-            hosts.ok(via, line);
-        }
+    for via in ["m1", "m2"] {
+        new_settings_wait(&hosts, via, "m1");
     }
     hosts.use_swarmctl(programs.old().join("swarmctl"));
     everyday_commands(&hosts, "m2", "old-to-new");
     upgrade(&hosts, "m1");
+    hosts.ok("m1", "update --task-history-limit 4");
+    hosts.use_swarmctl(programs.new.join("swarmctl"));
+    until("the version has risen", || hosts.info("m1")["ClusterVersion"] == Version::CURRENT.to_string());
+    assert_eq!(ids(&hosts.running("m1", "web")), ids(&web), "after the rise");
     containers_of_the_release_are_replaced(&hosts, &web);
-    if is_0_1 {
-        a_denied_port_is_named(&mut hosts, &programs);
-    }
     for traffic in traffic {
         let report = traffic.stop();
         let lost = [report.failures, report.refused].concat();
         println!("{} requests were answered", report.answered);
         assert!(lost.is_empty(), "{} of {} were lost:\n{}", lost.len(), report.answered, head(&lost));
     }
-    hosts.use_swarmctl(programs.new.join("swarmctl"));
-    if is_0_1 {
-        user_namespaces_wait_for_the_setting_and_an_update(&hosts);
-    } else {
-        assert_eq!(hosts.info("m1")["Cluster"]["UserNamespaces"], true);
-        assert!(hosts.ok("m1", "info").contains("Published Ports: firewall"));
-    }
+    assert_eq!(hosts.info("m1")["Cluster"]["UserNamespaces"], true);
+    assert!(hosts.ok("m1", "info").contains("Published Ports: firewall"));
+    hosts.ok("m1", NEW_SETTING);
+    the_release_cannot_return(&mut hosts, &programs);
     hosts.end();
-    println!("{}: upgraded within {:?}", programs.version(), began.elapsed());
+    println!("upgraded within {:?}", began.elapsed());
+}
+
+/// A command whose request has a field that the previous release lacks.
+const NEW_SETTING: &str = "update --published-ports firewall";
+
+fn new_settings_wait(h: &Hosts, via: &str, older: &str) {
+    let refusal = format!("needs swarmd {} on all nodes: upgrade or remove {older}\n", Version::CURRENT);
+    let operator = format!("admin-cert bob --role operator -o {}", h.scratch().join("early.pem").display());
+    for line in [NEW_SETTING, &operator] {
+        h.refused(via, line, &refusal);
+    }
+}
+
+/// Its worker is refused until it is upgraded again, and its manager does not open the state.
+fn the_release_cannot_return(h: &mut Hosts, programs: &Programs) {
+    let refusal =
+        format!("node w1 runs swarmd {}, but the cluster needs {}", Version::PREVIOUS, Version::CURRENT);
+    h.expect_log(&[&refusal]);
+    install(&programs.old(), &programs.of("w1"));
+    stop(h, "w1");
+    h.cluster.start("w1").unwrap();
+    until("the node knows the step", || h.ctl("w1", "info").to_string().contains(&refusal));
+    until("the managers know it too", || h.ctl("m1", "node ls").err.contains(&refusal));
+    programs.upgrade(h, "w1");
+
+    let state = h.scratch().join("state");
+    fs::create_dir(&state).unwrap();
+    fs::copy(h.cluster.state_dir("m3").join("node.json"), state.join("node.json")).unwrap();
+    let started =
+        h.sh("client", &format!("{}/swarmd --state-dir {}", programs.old().display(), state.display()));
+    assert!(started.code != 0 && started.err.contains("written by a newer swarmd"), "{started}");
 }
 
 /// Programs of the release, the current ones, and those that each host uses.
@@ -159,37 +139,6 @@ impl Programs {
         self.folder.path().join("old")
     }
 
-    /// Returns the version of the release, such as `0.2.0`.
-    fn version(&self) -> String {
-        let output = Command::new(self.old().join("swarmd")).arg("--version").output().unwrap();
-        String::from_utf8(output.stdout).unwrap().split_whitespace().nth(1).unwrap().to_owned()
-    }
-
-    /// True for the releases before 0.2.0, which all have this version.
-    fn is_0_1(&self) -> bool {
-        self.version().starts_with("0.1.")
-    }
-
-    /// True for 0.3.0 and later releases, which send their feature level in requests.
-    fn reports_level(&self) -> bool {
-        !self.is_0_1() && self.version() != "0.2.0"
-    }
-
-    /// True for 0.6.0 and later releases, whose managers store deploys and whose nodes confirm health checks.
-    fn stores_deploys(&self) -> bool {
-        self.reports_level() && !["0.3.0", "0.4.0", "0.5.0"].contains(&self.version().as_str())
-    }
-
-    /// True for ff0f340 and later releases.
-    fn has_domains(&self) -> bool {
-        Command::new(self.old().join("swarmctl"))
-            .args(["domain", "--help"])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    }
-
     fn of(&self, host: &str) -> PathBuf {
         self.folder.path().join(host)
     }
@@ -207,7 +156,7 @@ impl Programs {
         let hosts = Hosts::up_with(managers, 1, |settings| {
             (settings.programs.swarmd, settings.programs.swarmctl) = (daemon, swarmctl);
         });
-        update_cluster(&hosts, "--dispatcher-heartbeat 5s");
+        hosts.ok("m1", "update --dispatcher-heartbeat 5s");
         hosts
     }
 
@@ -306,36 +255,6 @@ fn containers_of_the_release_are_replaced(h: &Hosts, web: &[TaskRow]) {
         let now = ids(&h.running("m1", "web"));
         now.len() == web.len() && now.is_disjoint(&ids(web))
     });
-}
-
-fn user_namespaces_wait_for_the_setting_and_an_update(h: &Hosts) {
-    let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/user")).unwrap();
-    let has_own = |task: &TaskRow| namespace(&h.pid_of("m1", &task.id).to_string()) != namespace("self");
-    let standalone_map = || h.ok("w1", "run --rm --network none demo:1 cat /proc/self/uid_map");
-    let host_map = fs::read_to_string("/proc/self/uid_map").unwrap();
-    assert_eq!(h.info("m1")["Cluster"]["UserNamespaces"], false);
-    let web = h.until_running("m1", "web", 4);
-    assert!(!web.iter().any(has_own), "tasks that the new daemons have started: {web:?}");
-    assert_eq!(standalone_map(), host_map);
-
-    h.ok("m1", "update --user-namespaces=on");
-    h.ok("m1", "service update -d --label-add tier=front caller");
-    let template = h.inspect("m1", "service inspect caller")["Spec"]["TaskTemplate"].clone();
-    assert!(template["ContainerSpec"]["UsernsMode"].is_null(), "{template}");
-    let before = h.until_running("m1", "caller", 1).remove(0);
-    assert!(!has_own(&before));
-    h.ok("m1", "service update -d --force caller");
-    until("its task is new", || h.running("m1", "caller").iter().any(|task| task.id != before.id));
-    assert!(has_own(&h.until_running("m1", "caller", 1)[0]));
-    assert_ne!(standalone_map(), host_map);
-    assert_eq!(ids(&h.running("m1", "web")), ids(&web));
-}
-
-/// The upgraded cluster leaves the port open that a rule of `w1` denies, and `check` names it.
-fn a_denied_port_is_named(h: &mut Hosts, programs: &Programs) {
-    h.use_swarmctl(programs.new.join("swarmctl"));
-    assert!(h.ok("m1", "info").contains("Published Ports: open"));
-    until("check names the port", || h.ctl("m1", "check").to_string().contains("8080/tcp would close"));
 }
 
 /// Runs common commands through the manager `via`.

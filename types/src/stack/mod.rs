@@ -1,8 +1,8 @@
 //! Stacks: the record of their deploys, and the state to which a rollback returns.
 //!
-//! Files in reading order: `writer.rs`, `released.rs`. In other crates: `manager/core/src/stack/mod.rs`, `stack/src/plan.rs`.
+//! Files in reading order: `writer.rs`, `unrecorded.rs`. In other crates: `manager/core/src/stack/mod.rs`, `stack/src/plan.rs`.
 
-pub mod released;
+pub mod unrecorded;
 pub mod writer;
 
 use std::collections::BTreeMap;

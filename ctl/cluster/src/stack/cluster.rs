@@ -19,7 +19,6 @@ use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::version::ServiceVersion;
 use swarm_types::task::policy::RestartCondition;
 use swarm_types::volume::Volume;
-use tonic::Code;
 
 use super::record;
 use crate::progress::settled;
@@ -57,12 +56,7 @@ pub async fn read(client: &Client) -> Outcome<Cluster> {
 /// Reads the cluster like [`read`], with the record of a stack.
 pub(super) async fn read_stack(stack: &str, client: &Client) -> Outcome<Cluster> {
     let (cluster, records) = tokio::try_join!(read(client), record::list(stack, client))?;
-    let keeps_deploys = records.is_some();
-    Ok(Cluster {
-        record: records.into_iter().flatten().find(|record| record.name == stack),
-        keeps_deploys,
-        ..cluster
-    })
+    Ok(Cluster { record: records.into_iter().find(|record| record.name == stack), ..cluster })
 }
 
 /// Reads the cluster like [`read_stack`], and what has become of the last deploy of a stack. Also returns its services that are
@@ -96,21 +90,10 @@ pub(super) async fn add_versions(stack: &str, cluster: &mut Cluster, client: &Cl
     futures::future::try_join_all(reads).await.map(drop)
 }
 
-/// Returns the versions of a service; none if the managers are too old to keep them.
+/// Returns the versions of a service.
 async fn versions(service: &Service, client: &Client) -> Outcome<Vec<Arc<ServiceVersion>>> {
     let request = GetServiceHistoryRequest { reference: service.id.to_string() };
-    let entries = match client.control().get_service_history(request).await {
-        Ok(answer) => answer.into_inner().versions,
-        Err(e)
-            if matches!(
-                e.code(),
-                Code::Unimplemented | Code::PermissionDenied | Code::FailedPrecondition
-            ) =>
-        {
-            Vec::new()
-        }
-        Err(e) => return Err(e.into()),
-    };
+    let entries = client.control().get_service_history(request).await?.into_inner().versions;
     let versions = all::<_, ServiceVersion>(entries.into_iter().filter_map(|entry| entry.version))?;
     Ok(versions.into_iter().map(Arc::new).collect())
 }

@@ -17,7 +17,7 @@ use swarm_types::time::Clock;
 
 use super::files::{Checked, FileFlags};
 use super::images::Resolve;
-use super::prepare::{Finisher, Prepared, prepare};
+use super::prepare::{Prepared, prepare};
 use super::{change, prune};
 use crate::progress::{self, Followed, Wait, WaitFlags};
 use crate::service::registry_login;
@@ -83,8 +83,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
             // different now.
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             // The managers have made a removal of the last deploy or `stack rm` in between.
-            Err(Failure::NotFound(_)) if tries == 1 && matches!(prepared.finisher, Finisher::Managers(_)) => {
-            }
+            Err(Failure::NotFound(_)) if tries == 1 => {}
             Err(failure) => return Err(failure),
             Ok(Begun { mut services, waiting }) => {
                 if !args.dry_run {
@@ -132,7 +131,7 @@ async fn warn_of_backups(stack: &StackSpec, client: &Client) {
 
 fn print_steps(stack: &str, prepared: &Prepared, waiting: &[Removal]) {
     let Prepared { plan, warnings, .. } = prepared;
-    prepared.steps().filter(|step| !prune::is_later(step, waiting)).for_each(change::print);
+    plan.steps.iter().filter(|step| !prune::is_later(step, waiting)).for_each(change::print);
     match (plan.steps.is_empty(), warnings.kept.is_empty()) {
         (true, true) => output::line(&format!("Stack {stack} is up to date")),
         (true, false) => output::line(&format!("Stack {stack} is unchanged, and its images may be outdated")),
@@ -185,9 +184,6 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
             opened.retain(|warning| !answer.access_warnings.contains(warning));
             output::warnings(&opened);
         }
-        if matches!(&prepared.finisher, Finisher::Client(own) if own.defers) {
-            output::note("Note: the removals follow the pre-deploy steps, and their tasks are not shown");
-        }
         return Ok(Begun::default());
     }
     output::message::send("applied", &true.into());
@@ -206,7 +202,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
         Some(followed(id, spec, Wait { is_undone_with_stack: spec.revision() > 1, ..wait }))
     };
     let ids = answer.changes.into_iter().map(|applied| applied.id);
-    let changed = prepared.steps().zip(ids).filter_map(follow);
+    let changed = plan.steps.iter().zip(ids).filter_map(follow);
     let now = SystemClock.now();
     let unchanged = prepared
         .unchanged

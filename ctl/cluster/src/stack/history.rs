@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_types::stack::{Deploy, DeployState, DeployedService, Removal, Stack};
@@ -30,8 +30,7 @@ const SHOWN_CHANGES: usize = 5;
 
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let name = &args.stack;
-    let too_old = || Failure::Refused("the history of a stack needs swarmd 0.6.0 or later".into());
-    let records = record::list(name, client).await?.ok_or_else(too_old)?;
+    let records = record::list(name, client).await?;
     let record = records.into_iter().find(|record| record.name == *name);
     if record.is_none() {
         cluster::read(client).await?.services_of(name).next().ok_or_else(|| nothing_found(name))?;

@@ -22,7 +22,7 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let services = client.control().list_services(ListServicesRequest {}).await?.into_inner().services;
     let labels = services.into_iter().filter_map(|entry| entry.service?.spec?.annotations);
     let stacks = labels.filter_map(|annotations| annotations.labels.get(NAMESPACE_LABEL).cloned());
-    let records = record::list("", client).await?.unwrap_or_default();
+    let records = record::list("", client).await?;
     output::text(&listing(stacks, &records).render(&args.format)?);
     Ok(())
 }

@@ -16,7 +16,6 @@ mod member;
 mod prepare;
 mod prune;
 mod record;
-mod released;
 mod removal;
 mod rm;
 mod rollback;

@@ -10,14 +10,12 @@ use swarm_proto::v1::{
 };
 use swarm_stack::StackSpec;
 use swarm_stack::export::{self, NO_VERSION};
-use swarm_stack::plan::released::{Record, find as find_config, keep};
 use swarm_stack::plan::{Cluster, Plan, Step, plan, refusals};
 use swarm_types::data::DataKind;
 use swarm_types::id::ServiceId;
 use swarm_types::service::Service;
 
 use super::images::{self, Resolve};
-use super::released::{self, Unrecorded};
 use super::{change, cluster};
 
 /// A plan, with warnings about its images.
@@ -27,33 +25,17 @@ pub(super) struct Prepared {
     pub(super) unchanged: Vec<Service>,
     /// Services that ran completely when the plan was made.
     pub(super) settled: BTreeSet<ServiceId>,
-    pub(super) finisher: Finisher,
+    pub(super) intent: StackIntent,
     pub(super) warnings: images::Warnings,
     /// Reasons why the plan cannot be applied.
     pub(super) refusals: Vec<String>,
 }
 
-/// The party that finishes a deploy.
-pub(super) enum Finisher {
-    Managers(StackIntent),
-    Client(Box<Unrecorded>),
-}
-
 impl Prepared {
-    /// Returns the steps of the deploy's transaction.
-    pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
-        let is_later = |step| matches!(&self.finisher, Finisher::Client(own) if own.is_later(step));
-        self.plan.steps.iter().filter(move |step| !is_later(step))
-    }
-
     /// Returns the transaction; none if the deploy changes nothing.
     pub(super) fn request(&self) -> Option<ApplyRequest> {
-        let changes = self.steps().map(change::wire);
-        let request = match &self.finisher {
-            Finisher::Managers(intent) => change::request(changes, Some(intent.clone())),
-            Finisher::Client(own) => change::request(changes.chain(own.last_change()), None),
-        };
-        (self.steps().next().is_some() || self.plan.is_new_deploy).then_some(request)
+        let request = change::request(self.plan.steps.iter().map(change::wire), Some(self.intent.clone()));
+        (!self.plan.steps.is_empty() || self.plan.is_new_deploy).then_some(request)
     }
 }
 
@@ -70,30 +52,22 @@ pub(super) async fn prepare(
     let mut stack = stack.clone();
     cluster.changed_secrets = changed_secrets(&stack, &cluster, client).await?.into_iter().collect();
     let warnings = images::pin(&mut stack, &cluster, resolve, client).await;
-    let (mut plan, mut removed) = plan_with_record(&stack, &cluster, prune)?;
+    let plan_for = |cluster: &Cluster| {
+        plan(&stack, cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))
+    };
+    let mut plan = plan_for(&cluster)?;
     // A rollback may still need what the plan removes. The histories cost a call for each service, so they are read only now.
     let removes = |step: &Step| matches!(step, Step::RemoveData(..) | Step::RemoveNetwork(_));
-    if !matches!(removed, Record::Unchanged) && find_config(&stack.name, &cluster).is_some()
-        || plan.steps.iter().any(removes)
-    {
+    if plan.steps.iter().any(removes) {
         cluster::add_versions(&stack.name, &mut cluster, client).await?;
-        (plan, removed) = plan_with_record(&stack, &cluster, prune)?;
+        plan = plan_for(&cluster)?;
     }
     let refusals = refusals(&stack, &cluster, &plan);
-    let finisher = match cluster.keeps_deploys {
-        true => {
-            let services =
-                stack.services.iter().map(|service| service.spec.annotations.name.clone()).collect();
-            Finisher::Managers(StackIntent {
-                services,
-                ..change::intent(&stack.name, Action::Deploy, plan.number)
-            })
-        }
-        false => Finisher::Client(Box::new(Unrecorded::new(&removed, &stack.name, &mut plan, &cluster))),
-    };
+    let services = stack.services.iter().map(|service| service.spec.annotations.name.clone()).collect();
+    let intent = StackIntent { services, ..change::intent(&stack.name, Action::Deploy, plan.number) };
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
-    Ok(Prepared { plan, unchanged, settled, finisher, warnings, refusals })
+    Ok(Prepared { plan, unchanged, settled, intent, warnings, refusals })
 }
 
 /// Fails unless the stack has this version. The managers refuse the changes of services that change after this check, and the
@@ -106,12 +80,6 @@ fn check_version(stack: &str, version: &str, cluster: &Cluster) -> Outcome {
         _ => "has changed since this file was exported: export it again, and repeat your edits",
     };
     Err(Failure::Refused(format!("nothing was deployed, because stack {stack} {why}")))
-}
-
-fn plan_with_record(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Outcome<(Plan, Record)> {
-    let mut plan = plan(stack, cluster, prune).map_err(|missing| Failure::Refused(missing.join("\n")))?;
-    let record = keep(&mut plan, &stack.name, cluster, &released::needs(&stack.name, cluster));
-    Ok((plan, record))
 }
 
 /// Returns the names of secrets whose content has changed. Only the managers can compare it, because they never return

@@ -8,7 +8,7 @@ use swarm_ctl_base::output;
 use swarm_stack::plan::Step;
 use swarm_types::stack::{Removal, RemovalKind};
 
-use super::prepare::{Finisher, Prepared};
+use super::prepare::Prepared;
 use super::{change, record, removal};
 use crate::progress::WaitFlags;
 
@@ -35,7 +35,7 @@ pub(super) fn is_later(step: &Step, waiting: &[Removal]) -> bool {
 pub(super) async fn waiting(stack: &str, prepared: &Prepared, client: &Client) -> Outcome<Vec<Removal>> {
     let steps = &prepared.plan.steps;
     let removes = steps.iter().any(|step| step.is_removal() || network(step).is_some());
-    if matches!(prepared.finisher, Finisher::Client(_)) || !removes {
+    if !removes {
         return Ok(Vec::new());
     }
     let deploy = record::deploy(stack, prepared.plan.number, client).await?;
@@ -67,31 +67,25 @@ pub(super) async fn finish(
             output::line(&format!("Removing {} {}{when}", one.kind.as_str(), one.name));
         }
     };
-    match &prepared.finisher {
-        Finisher::Client(own) if !own.finish(plan, wait, client).await? => return Ok(()),
-        Finisher::Managers(_) if wait.detach => {
-            let is_marked =
-                |step: &&Step| network(step).is_some_and(|name| waiting.iter().all(|one| one.name != *name));
-            plan.steps.iter().filter(is_marked).filter(|_| !wait.quiet).for_each(change::print);
-            waiting.iter().for_each(|one| print(one, " when the deploy has succeeded"));
-            return Ok(());
-        }
-        Finisher::Managers(_) if !waiting.is_empty() => {
-            let deploy = tokio::select! {
-                deploy = record::finished(stack, plan.number, client) => deploy?,
-                _ = tokio::signal::ctrl_c() => return Err(Failure::Exit(130)),
-            };
-            let has_waited =
-                |one: &&Removal| one.kind != RemovalKind::Network && waiting.iter().any(|it| it.id == one.id);
-            deploy.removals.iter().filter(has_waited).for_each(|one| print(one, ""));
-        }
-        Finisher::Managers(_) if plan.steps.is_empty() => {}
-        Finisher::Managers(_) => {
-            // The services have decided the exit code.
-            let _result =
-                tokio::time::timeout(RECORDED_WITHIN, record::finished(stack, plan.number, client)).await;
-        }
-        Finisher::Client(_) => {}
+    if wait.detach {
+        let is_marked =
+            |step: &&Step| network(step).is_some_and(|name| waiting.iter().all(|one| one.name != *name));
+        plan.steps.iter().filter(is_marked).filter(|_| !wait.quiet).for_each(change::print);
+        waiting.iter().for_each(|one| print(one, " when the deploy has succeeded"));
+        return Ok(());
+    }
+    if !waiting.is_empty() {
+        let deploy = tokio::select! {
+            deploy = record::finished(stack, plan.number, client) => deploy?,
+            _ = tokio::signal::ctrl_c() => return Err(Failure::Exit(130)),
+        };
+        let has_waited =
+            |one: &&Removal| one.kind != RemovalKind::Network && waiting.iter().any(|it| it.id == one.id);
+        deploy.removals.iter().filter(has_waited).for_each(|one| print(one, ""));
+    } else if !plan.steps.is_empty() {
+        // The services have decided the exit code.
+        let _result =
+            tokio::time::timeout(RECORDED_WITHIN, record::finished(stack, plan.number, client)).await;
     }
     let networks = Vec::from_iter(plan.steps.iter().filter_map(network).cloned());
     if networks.is_empty() { Ok(()) } else { removal::networks(client, stack, networks, wait).await }

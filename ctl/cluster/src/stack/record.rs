@@ -6,26 +6,20 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::v1::ListStacksRequest;
 use swarm_types::stack::{Deploy, DeployState, Stack};
-use tonic::Code;
 
 /// Time between two reads of a deploy whose services have succeeded.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Returns the record of a stack, or those of all stacks without a name. None until all managers keep them.
-pub(super) async fn list(name: &str, client: &Client) -> Outcome<Option<Vec<Stack>>> {
-    let answer = match client.control().list_stacks(ListStacksRequest { name: name.to_owned() }).await {
-        Ok(answer) => answer.into_inner(),
-        // Released managers refuse a call that is not in their tables.
-        Err(e) if matches!(e.code(), Code::Unimplemented | Code::PermissionDenied) => return Ok(None),
-        Err(e) => return Err(e.into()),
-    };
-    let stacks = answer.stacks.into_iter().map(Stack::try_from).collect::<Result<_, _>>()?;
-    Ok(answer.keeps_deploys.then_some(stacks))
+/// Returns the record of a stack, or those of all stacks without a name.
+pub(super) async fn list(name: &str, client: &Client) -> Outcome<Vec<Stack>> {
+    let answer =
+        client.control().list_stacks(ListStacksRequest { name: name.to_owned() }).await?.into_inner();
+    Ok(answer.stacks.into_iter().map(Stack::try_from).collect::<Result<_, _>>()?)
 }
 
 /// Returns a deploy that is in the record.
 pub(super) async fn deploy(stack: &str, number: u64, client: &Client) -> Outcome<Option<Deploy>> {
-    let records = list(stack, client).await?.unwrap_or_default();
+    let records = list(stack, client).await?;
     Ok(records.into_iter().flat_map(|record| record.deploys).find(|deploy| deploy.number == number))
 }
 

@@ -1,6 +1,6 @@
 //! Last part of a removal: waits until the tasks have stopped, and their networks are gone.
 //!
-//! Managers since 0.6.0 remove the networks themselves. The request of the client then finds them gone, or tells why they stay.
+//! The managers remove the networks themselves. The request of the client then finds them gone, or tells why they stay.
 
 use std::collections::BTreeMap;
 
@@ -30,16 +30,7 @@ pub(super) async fn networks(
     wait: &WaitFlags,
 ) -> Outcome {
     if wait.detach {
-        return match remove(client, &networks, wait).await {
-            Err(failure) if !networks.is_empty() => {
-                output::note(&format!(
-                    "{failure}\nThe stack's networks still exist: `swarmctl stack rm {stack}` removes them when its \
-                     tasks have stopped, and a deploy reuses them."
-                ));
-                Ok(())
-            }
-            other => other,
-        };
+        return Ok(());
     }
     tokio::select! {
         outcome = stopped(client, stack) => outcome?,

@@ -61,16 +61,13 @@ struct Removals {
 
 /// Prints a note if there is nothing to remove.
 async fn removals(name: &str, client: &Client) -> Outcome<Removals> {
-    let cluster = cluster::read_stack(name, client).await?;
+    let cluster = cluster::read(client).await?;
     let steps = plan::removal(name, &cluster);
     if steps.is_empty() {
         output::note(&format!("Nothing found in stack: {name}"));
     }
-    let intent = cluster.keeps_deploys.then(|| change::intent(name, Action::Remove, 0));
-    // Older managers refuse the removal of a network until its tasks have stopped.
-    let changes =
-        steps.iter().filter(|step| cluster.keeps_deploys || network(step).is_none()).map(change::wire);
-    Ok(Removals { request: change::request(changes, intent), steps })
+    let intent = change::intent(name, Action::Remove, 0);
+    Ok(Removals { request: change::request(steps.iter().map(change::wire), Some(intent)), steps })
 }
 
 async fn one(name: &str, wait: &WaitFlags, client: &Client) -> Outcome {
@@ -78,14 +75,11 @@ async fn one(name: &str, wait: &WaitFlags, client: &Client) -> Outcome {
     if steps.is_empty() {
         return Ok(());
     }
-    let is_left_to_managers = wait.detach && request.intent.is_some();
-    if !request.changes.is_empty() {
-        output::warnings(&change::submit(client, request).await?.warnings);
-    }
+    output::warnings(&change::submit(client, request).await?.warnings);
     if !wait.quiet {
-        steps.iter().filter(|step| is_left_to_managers || network(step).is_none()).for_each(change::print);
+        steps.iter().filter(|step| wait.detach || network(step).is_none()).for_each(change::print);
     }
-    match is_left_to_managers {
+    match wait.detach {
         true => Ok(()),
         false => {
             removal::networks(client, name, steps.iter().filter_map(network).cloned().collect(), wait).await

@@ -9,9 +9,9 @@ use swarm_proto::v1::{
 };
 use swarm_stack::plan::{Cluster, Return, is_undone, last_deploy, return_point, way_back};
 use swarm_types::service::Service;
+use swarm_types::stack::Stack;
 
 use super::cluster::{self, nothing_found};
-use super::released::{self, Restoration};
 use super::{change, data, removal};
 use crate::dry_run;
 use crate::progress::{self, Followed, Wait, WaitFlags};
@@ -63,7 +63,7 @@ pub(super) async fn advise(stack: &str, client: &Client) {
 pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let (cluster, last, good) = read(&args.stack, client).await?;
     let point = cluster.record.as_ref().and_then(|record| record.return_point.as_ref());
-    // Without a record, only the snapshots from before the last deploy are known.
+    // Without a return point, only the snapshots from before the last deploy are known.
     let good = if args.data && point.is_none() { last.saturating_sub(1) } else { good };
     let services: Vec<_> = cluster.services_of(&args.stack).collect();
     let unfinished = data::unfinished(&args.stack, &cluster.volumes).filter(|_| args.data);
@@ -81,22 +81,17 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
             good + 1
         ));
     }
-    let restored = match &cluster.record {
-        _ if unfinished.is_some() => Restoration::default(),
-        Some(record) => {
-            let names = record.removed_services().iter().map(|one| Some(one.spec.annotations.name.clone()));
-            Restoration { changes: Vec::new(), services: names.collect() }
-        }
-        None => released::restoration(&args.stack, &cluster, good, &way),
-    };
-    let is_recorded = cluster.record.is_some() && unfinished.is_none();
-    let intent = is_recorded.then(|| change::intent(&args.stack, Action::RollBack, last));
-    let request = change::request(way.iter().map(wire).chain(restored.changes), intent);
+    let record = cluster.record.as_ref().filter(|_| unfinished.is_none());
+    let restored =
+        record.into_iter().flat_map(Stack::removed_services).map(|one| one.spec.annotations.name.clone());
+    let intent = record.map(|_| change::intent(&args.stack, Action::RollBack, last));
+    let request = change::request(way.iter().map(wire), intent);
     let snapshots = unfinished.or(point.map(|point| point.snapshots_before).filter(|number| *number != 0));
     let Some(applied) = apply(args, snapshots.unwrap_or(last), request, client).await? else { return Ok(()) };
     let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
-    for (name, applied) in restored.services.into_iter().zip(applied.into_iter().skip(way.len())) {
-        let Some(name) = name.filter(|_| applied.changed) else { continue };
+    for (name, applied) in
+        restored.zip(applied.into_iter().skip(way.len())).filter(|(_, applied)| applied.changed)
+    {
         if !args.wait.quiet {
             output::line(&format!("Creating service {name}"));
         }

@@ -22,12 +22,13 @@ use crate::domain::certificate::user_of;
 use crate::domain::label_domain;
 use crate::service::consequence::with_consequences;
 use crate::service::rotation;
+use crate::stack::migration;
 use crate::store::{Draft, View};
 
 /// Creates a secret or config.
 ///
 /// # Errors
-/// Fails if the spec is invalid, the name is taken, or a manager is too old to store it.
+/// Fails if the spec is invalid, or the name is taken.
 pub fn create(
     draft: &mut Draft,
     kind: DataKind,
@@ -35,6 +36,7 @@ pub fn create(
     ctx: &mut Context<'_>,
 ) -> Result<DataId, Denied> {
     valid::data(kind, &spec)?;
+    migration::check_data(draft, kind, &spec)?;
     if let Some(other) = draft.data_by_name(kind, &spec.annotations.name) {
         let name = other.spec.annotations.name.clone();
         return Err(Denied::AlreadyExists { kind: kind.as_str(), name });
@@ -98,6 +100,7 @@ pub(super) fn put_version(
     next.spec.annotations.labels = labels;
     next.spec.content = content.unwrap_or(next.spec.content);
     valid::data(next.kind, &next.spec)?;
+    migration::check_data(draft, next.kind, &next.spec)?;
     let is_new = next.spec.content != newest.spec.content;
     if is_new {
         next.id = DataId::new(ctx.ids.next_id());

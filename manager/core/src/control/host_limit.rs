@@ -16,7 +16,6 @@ use swarm_types::data::DataKind;
 use swarm_types::id::{DataId, ServiceId, StackId, VolumeId};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::RemovalKind;
-use swarm_types::stack::released::removal_record;
 
 use super::stack_limit::{self, Confinement, allow_list, refuse};
 use crate::domain::certificate;
@@ -110,9 +109,6 @@ fn data(draft: &Draft, protected: &Protected, id: &DataId) -> Result<(), String>
     let name = &object.spec.annotations.name;
     unchanged(protected, Object::Data(object.kind, name))?;
     let Some(new) = new else { return Ok(()) };
-    if new.kind == DataKind::Config && name.ends_with(&removal_record("")) {
-        stack_limit::removal_record_is_pruned(draft, new)?;
-    }
     // Without its label, the secret could be mounted.
     let was_of_cluster =
         base.data_object(id).is_some_and(|old| setting::is_of_cluster(&old.spec.annotations.labels));

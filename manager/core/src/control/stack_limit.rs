@@ -22,7 +22,6 @@ use swarm_types::network::Network;
 use swarm_types::rights::{Right, Rights, UserRole};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::RemovalKind;
-use swarm_types::stack::released::{removal_record, stack_of_removal_record};
 use swarm_types::volume::Volume;
 
 use super::{Denied, resolve, user_namespace};
@@ -332,33 +331,8 @@ fn network(view: &View, rights: &Rights, new: &Network) -> Result<(), String> {
 fn data(draft: &Draft, rights: &Rights, new: &DataObject) -> Result<(), String> {
     let (base, kind, annotations) = (draft.base(), new.kind.as_str(), &new.spec.annotations);
     let old = base.data_by_name(new.kind, &annotations.name).map(|old| &old.spec);
-    let is_record = new.kind == DataKind::Config
-        && rights.stacks().iter().any(|stack| annotations.name == removal_record(stack));
-    if is_record {
-        removal_record_is_pruned(draft, new)?;
-    }
-    named(draft, rights, kind, annotations, old.is_none() && !is_record)?;
+    named(draft, rights, kind, annotations, old.is_none())?;
     refuse(kind, annotations, allow_list::data(rights, old, &new.spec))
-}
-
-/// Checks a config with the services that a stack has pruned. An admin's rollback runs its content. Only a deploy can remove a service
-/// and write a config at once, and there the managers choose the content.
-pub(super) fn removal_record_is_pruned(draft: &Draft, new: &DataObject) -> Result<(), String> {
-    let (base, name) = (draft.base(), &new.spec.annotations.name);
-    let old = base.data_by_name(new.kind, name).map(|old| &old.spec);
-    let is_written =
-        base.data_object(&new.id).is_none() && old.is_none_or(|old| old.content != new.spec.content);
-    let is_pruned =
-        |change: &Change| matches!(change.key(), Key::Service(id) if draft.service(&id).is_none());
-    // Managers choose it only if the config has the label at that moment, and a later change of the request could add it.
-    let is_labeled = draft.changes().iter().all(|change| {
-        let Change::PutData(put) = change else { return true };
-        put.id != new.id || stack_of_removal_record(name, &put.spec.annotations.labels).is_some()
-    });
-    if !is_labeled || is_written && !draft.changes().iter().any(is_pruned) {
-        return Err(format!("config {name} is written only by `stack deploy --prune`"));
-    }
-    Ok(())
 }
 
 fn volume(view: &View, rights: &Rights, new: &Volume) -> Result<(), String> {

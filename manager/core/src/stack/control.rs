@@ -7,7 +7,7 @@
 
 use swarm_types::stack::{DeployState, RemovedService, Stack};
 
-use super::{keeps_deploys, last_deploy, record, record_of, released, removal, services_of, staging, writer};
+use super::{last_deploy, record, record_of, removal, services_of, staging, writer};
 use crate::context::Context;
 use crate::control::apply::{self, Applied, Command, NamedNetworks, Safeguards};
 use crate::control::{Denied, history, resolve};
@@ -31,10 +31,6 @@ pub struct Intent {
     pub number: u64,
     /// Names of all services in the files of a deploy.
     pub services: Vec<String>,
-    /// True for a client before 0.6.0, which makes all changes itself: they take effect at once, and are only recorded.
-    pub is_inferred: bool,
-    /// Services in the config with the removals of a stack that has no record yet.
-    pub inherited: Vec<RemovedService>,
 }
 
 /// Command of the user.
@@ -55,7 +51,6 @@ pub fn apply(draft: &mut Draft, request: &Request, ctx: &mut Context<'_>) -> Res
     let commands = &request.commands;
     let applied = match &request.intent {
         None => apply::apply(draft, commands, ctx)?,
-        Some(_) if !keeps_deploys(draft) => return Err(Denied::OutOfSequence),
         Some(intent) => match intent.action {
             Action::Deploy => deploy(draft, commands, intent, ctx)?,
             Action::RollBack => roll_back(draft, commands, intent, ctx)?,
@@ -100,17 +95,15 @@ fn deploy(
     let before = View::clone(draft);
     let mut stack = record::begin(&before, intent, commands, draft.now());
     let is_open = stack.open_deploy().is_some();
-    let mut staged = match (intent.is_inferred, is_open) {
-        (true, _) => staging::at_once(draft, commands, &intent.stack, ctx)?,
-        (false, true) => staging::in_stages(draft, commands, &intent.stack, ctx)?,
-        (false, false) => staging::without_networks(draft, commands, &intent.stack, ctx)?,
+    let mut staged = match is_open {
+        true => staging::in_stages(draft, commands, &intent.stack, ctx)?,
+        false => staging::without_networks(draft, commands, &intent.stack, ctx)?,
     };
     for network in staged.removals.iter_mut().filter(|one| !one.is_done && !is_open) {
         network.is_done = removal::carry_out(draft, network, ctx)?;
     }
     record::complete(draft, &mut stack, intent)?;
     staged.removals.into_iter().for_each(|one| record::note_removal(&before, &mut stack, one));
-    released::remove_config(draft, &intent.stack);
     draft.put_stack(stack);
     Ok(staged.applied)
 }
@@ -123,7 +116,7 @@ fn roll_back(
 ) -> Result<Vec<Applied>, Denied> {
     let stored = record_of(draft, &intent.stack).filter(|stack| stack.last_number() <= intent.number);
     let mut stack = Stack::clone(stored.ok_or(Denied::OutOfSequence)?);
-    let restored = if intent.is_inferred { &[] } else { stack.removed_services() };
+    let restored = stack.removed_services();
     let results: Vec<Option<Applied>> = restored.iter().map(|one| namesake(draft, commands, one)).collect();
     let missing = restored.iter().zip(&results).filter(|(_, result)| result.is_none());
     let all: Vec<Command> = commands.iter().cloned().chain(missing.map(|(one, _)| creation(one))).collect();
@@ -132,7 +125,7 @@ fn roll_back(
     applied.extend(results.into_iter().filter_map(|result| result.or_else(|| created.next())));
     let Some(point) = &mut stack.return_point else { return Ok(applied) };
     point.services.retain(|one| draft.service_by_name(&one.spec.annotations.name).is_none());
-    // A client before 0.6.0 may stop short of the return point.
+    // The commands of an API client may stop short of the return point.
     let numbers = services_of(draft, &stack.name).map(|service| history::requested(service).revision());
     let reached = numbers.fold(point.deploy, u64::max);
     for deploy in

@@ -1,41 +1,31 @@
 //! Stacks: records each deploy with its transaction, and finishes it without its client.
 //!
-//! Reads:   services, the records of stacks, the levels of managers.
+//! Reads:   services, the records of stacks.
 //! Writes:  see the files.
 //! Never:   reads a stack file: clients plan the commands.
 //! Start:   [`control::apply`], [`finish::Deploys`].
 //!
 //! Files in reading order: `control.rs`, `record.rs`, `staging.rs`, `removal.rs`, `writer.rs`, `outcome.rs`, `finish.rs`,
-//! `released.rs`. In other crates: `types/src/stack/mod.rs`, `manager/server/src/control_api/stack.rs`, `stack/src/plan.rs`.
+//! `unrecorded.rs`, `migration.rs`.
+//! In other crates: `types/src/stack/mod.rs`, `manager/server/src/control_api/stack.rs`, `stack/src/plan.rs`.
 
 pub mod control;
 pub mod finish;
+pub mod migration;
 mod outcome;
 pub(crate) mod record;
-pub(crate) mod released;
 pub(crate) mod removal;
 pub(crate) mod staging;
+mod unrecorded;
 pub(crate) mod writer;
 
 use std::sync::Arc;
 
 use swarm_types::meta::{Labels, STACK_LABEL};
-use swarm_types::node::Role;
 use swarm_types::service::Service;
 use swarm_types::stack::Stack;
 
 use crate::store::View;
-
-pub use released::last_shown_by_services;
-
-/// True if all managers can store the records. An older one could not even read the log entry, so a manager that has not
-/// reported its level counts as older. After the first record, the level of the cluster keeps older ones out.
-pub fn keeps_deploys(view: &View) -> bool {
-    let mut managers =
-        view.nodes().filter(|node| node.role == Role::Manager || node.spec.role == Role::Manager);
-    view.stacks().next().is_some()
-        || managers.all(|node| node.description.version >= swarm_types::version::Version::FIRST)
-}
 
 /// Returns the record of a stack; none if it has none, or another client has removed all of its services.
 pub fn record_of<'a>(view: &'a View, name: &str) -> Option<&'a Arc<Stack>> {
@@ -45,7 +35,7 @@ pub fn record_of<'a>(view: &'a View, name: &str) -> Option<&'a Arc<Stack>> {
 /// Returns the number of the last deploy of a stack, even if it was rolled back; 0 without one.
 pub fn last_deploy(view: &View, name: &str) -> u64 {
     let recorded = record_of(view, name).map_or(0, |stack| stack.last_number());
-    recorded.max(released::last_deploy(view, name))
+    recorded.max(unrecorded::last_deploy(view, name))
 }
 
 fn is_emptied(view: &View, stack: &Stack) -> bool {

@@ -20,7 +20,7 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::DeploySnapshot;
 
 use super::control::Intent;
-use super::{is_in, outcome, record_of, released, services_of};
+use super::{is_in, outcome, record_of, services_of, unrecorded};
 use crate::control::apply::{Command, spec_of};
 use crate::control::{Denied, history};
 use crate::store::{Change, Draft, View};
@@ -31,7 +31,7 @@ use crate::volume::stack_data::replaces_tasks;
 pub(super) fn begin(view: &View, intent: &Intent, commands: &[Command], now: Timestamp) -> Stack {
     let mut stack = match record_of(view, &intent.stack) {
         Some(stored) => Stack::clone(stored),
-        None => released::adopt(view, intent),
+        None => unrecorded::adopt(view, &intent.stack, intent.number, &unrecorded::Pruned::default()),
     };
     let has_number = commands.iter().filter_map(spec_of).any(|named| named.spec.revision() == intent.number);
     let mut deploy = match stack.deploys.pop_if(|last| last.number == intent.number) {
@@ -95,10 +95,8 @@ pub(super) fn complete(draft: &Draft, stack: &mut Stack, intent: &Intent) -> Res
     let own = |name: &String| {
         draft.service_by_name(name).filter(|one| is_in(&one.spec.annotations.labels, &stack.name))
     };
-    let services: Vec<&Arc<Service>> = match intent.is_inferred {
-        true => services_of(draft, &stack.name).collect(),
-        false => intent.services.iter().map(own).collect::<Option<_>>().ok_or(Denied::OutOfSequence)?,
-    };
+    let services: Vec<&Arc<Service>> =
+        intent.services.iter().map(own).collect::<Option<_>>().ok_or(Denied::OutOfSequence)?;
     let member = |service: &Arc<Service>| {
         let spec = history::requested(service);
         DeployedService {

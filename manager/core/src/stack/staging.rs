@@ -33,16 +33,6 @@ pub(super) struct Staged {
     pub(super) removals: Vec<Removal>,
 }
 
-/// Runs all commands.
-pub(super) fn at_once(
-    draft: &mut Draft,
-    commands: &[Command],
-    stack: &str,
-    ctx: &mut Context<'_>,
-) -> Result<Staged, Denied> {
-    run(draft, commands, stack, |_| false, ctx)
-}
-
 /// Runs all commands but the removals of networks, which tasks still use.
 pub(super) fn without_networks(
     draft: &mut Draft,

@@ -366,3 +366,65 @@ fn a_deploy_fails_with_the_update_that_it_has_taken_over() {
         ("old=o:1 web=w:1", vec![Succeeded, Superseded, Failed])
     );
 }
+
+#[test]
+fn the_migration_keeps_safeguards_networks_and_snapshots_and_writes_no_service() {
+    use swarm_types::data::{DataKind, DataObject};
+    use swarm_types::stack::RemovedService;
+    use swarm_types::volume::Volume;
+    use swarm_types::volume::snapshot::DeploySnapshot;
+
+    let mut world = Testbed::new(&["a"]);
+    let mut web = spec("web w:1");
+    web.annotations.labels.insert(REVISION_LABEL.into(), "1".into());
+    let labels = web.annotations.labels.clone();
+    world.service(web);
+    world.settle(MINUTE);
+    let snapshot = DeploySnapshot { stack: "shop".into(), revision: 2, ..DeploySnapshot::default() };
+    world.change(|draft| {
+        draft.put_cluster(swarm_types::cluster::Cluster::default());
+        let mut config = DataObject { id: "c".into(), kind: DataKind::Config, ..DataObject::default() };
+        (config.spec.annotations.name, config.spec.annotations.labels) =
+            ("shop.removed".into(), labels.clone());
+        config.spec.annotations.labels.insert(REVISION_LABEL.into(), "2".into());
+        draft.put_data(config);
+        let mut volume =
+            Volume { id: "v".into(), deploy_snapshot: Some(Box::new(snapshot.clone())), ..Volume::default() };
+        volume.spec.annotations.name = "data".into();
+        draft.put_volume(volume);
+    });
+    let cron = RemovedService {
+        deploy: 2,
+        spec: spec("cron c:1"),
+        networks: vec!["jobs".into()],
+        is_stack_scoped: true,
+        ..Default::default()
+    };
+    let foreign = RemovedService { spec: service("other").build(), ..cron.clone() };
+    let network = |name: &str| {
+        let annotations = swarm_types::meta::Annotations { name: name.into(), labels: labels.clone() };
+        NetworkSpec { annotations, ..NetworkSpec::default() }
+    };
+    let removed = migration::Removed {
+        services: vec![cron.clone(), foreign],
+        networks: ["jobs", "unused"].map(network).into(),
+    };
+
+    assert_eq!(migration::stacks(&world.view()), ["shop"]);
+    let mut draft = Draft::new(world.view(), world.now);
+    migration::migrate(
+        &mut draft,
+        "shop",
+        |_| removed.clone(),
+        &mut Context { now: world.now, ids: &mut world.ids },
+    );
+    let is_of_service = |change: &crate::store::Change| {
+        matches!(change.key(), crate::store::Key::Service(_) | crate::store::Key::Task(_))
+    };
+    assert!(!draft.changes().iter().any(is_of_service));
+    let point = record_of(&draft, "shop").unwrap().return_point.clone().unwrap();
+    assert_eq!((point.deploy, point.services, &point.snapshots["data"]), (1, vec![cron], &snapshot));
+    assert_eq!(last_deploy(&draft, "shop"), 2);
+    assert_eq!(["jobs", "unused"].map(|name| draft.network_by_name(name).is_some()), [true, false]);
+    assert!(draft.data().next().is_none() && migration::stacks(&draft).is_empty());
+}

@@ -24,7 +24,6 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::stack;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 
@@ -176,7 +175,7 @@ impl Reaper {
                 self.let_go = true;
                 return false;
             }
-            if !used.contains(&id) && !stack::released::may_need(plan, &id) {
+            if !used.contains(&id) {
                 self.superseded.remove(&id);
                 plan.delete_data(&id, Reason::HistoryFull);
             }

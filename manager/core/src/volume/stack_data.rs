@@ -177,10 +177,7 @@ fn precedes_failure(draft: &Draft, snapshot: &DeploySnapshot) -> bool {
             is_of_point(stack)
                 && stack.deploys.last().is_some_and(|last| last.state != DeployState::Succeeded)
         }
-        None => {
-            draft.stack_by_name(&snapshot.stack).is_some_and(is_of_point)
-                || stack::released::has_failed_step(draft.base(), &snapshot.stack)
-        }
+        None => draft.stack_by_name(&snapshot.stack).is_some_and(is_of_point),
     }
 }
 

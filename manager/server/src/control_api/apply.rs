@@ -6,7 +6,7 @@ use swarm_manager_core::control::admission::change_warnings;
 use swarm_manager_core::control::apply::{Applied, Command, NamedNetworks, Safeguards};
 use swarm_manager_core::control::{admission, network};
 use swarm_manager_core::domain::access;
-use swarm_manager_core::stack::control::{Action, Request, apply};
+use swarm_manager_core::stack::control::{Request, apply};
 use swarm_manager_core::store::View;
 use swarm_manager_core::volume::stack_data::{failed, rollback};
 use swarm_proto::convert::data_kind;
@@ -17,7 +17,7 @@ use tonic::Status;
 use v1::cluster_change::Change;
 
 use super::service::check_sender;
-use super::{released_stack, stack};
+use super::stack;
 use crate::call::status::malformed;
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
@@ -75,12 +75,7 @@ pub(super) async fn roll_back_with_data(
 
 pub(super) fn decode(shared: &Shared, mut request: v1::ApplyRequest) -> Result<Request, Status> {
     let view = shared.state.view();
-    let named = request.intent.take().map(stack::intent).transpose()?;
-    // Also with a named intent: no client may choose the content of the config with the removals.
-    let mut intent = released_stack::translate(&view, &mut request, named);
-    if let Some(deploy) = intent.as_mut().filter(|intent| intent.action == Action::Deploy) {
-        deploy.inherited = released_stack::inherited(&view, &deploy.stack);
-    }
+    let intent = request.intent.take().map(stack::intent).transpose()?;
     let changes = request.changes.into_iter().map(|change| command(&view, change));
     let mut commands: Vec<Command> = changes.collect::<Result<_, Status>>()?;
     for command in &mut commands {
@@ -169,7 +164,7 @@ fn spec<W, T: TryFrom<W, Error = swarm_proto::convert::Malformed>>(spec: Option<
 
 /// The request has names of networks instead of ids. Names may be longer than ids, so they are removed before the spec
 /// is decoded.
-pub(super) fn service(wire: Option<v1::ServiceSpec>) -> Result<NamedNetworks, Status> {
+pub(crate) fn service(wire: Option<v1::ServiceSpec>) -> Result<NamedNetworks, Status> {
     let mut wire = wire.ok_or_else(|| Status::invalid_argument("spec: missing"))?;
     let attachments = wire.task.iter_mut().flat_map(|task| &mut task.networks).enumerate();
     let networks =

@@ -38,12 +38,7 @@ pub(super) fn list(view: &View, request: &v1::ListDataRequest) -> Result<v1::Lis
     let kind = data_kind(request.kind).map_err(malformed)?;
     let users = Users::read(view);
     let shown = view.data().filter(|data| data.kind == kind && (request.all || !data.is_superseded));
-    let mut data: Vec<v1::DataEntry> = shown.map(|data| entry(&users, data)).collect();
-    if kind == DataKind::Config && !request.knows_stacks {
-        let derived = view.stacks().filter_map(|stack| super::released_stack::derived_config(view, stack));
-        data.extend(derived.map(|config| entry(&users, &config)));
-    }
-    Ok(v1::ListDataResponse { data })
+    Ok(v1::ListDataResponse { data: shown.map(|data| entry(&users, data)).collect() })
 }
 
 pub(super) fn get(view: &View, request: &v1::GetDataRequest) -> Result<v1::GetDataResponse, Status> {

@@ -1,7 +1,7 @@
 //! The records of stacks.
 
 use swarm_manager_core::stack::control::{Action, Intent};
-use swarm_manager_core::stack::{keeps_deploys, record_of};
+use swarm_manager_core::stack::record_of;
 use swarm_manager_core::store::View;
 use swarm_proto::v1;
 use tonic::Status;
@@ -9,7 +9,7 @@ use tonic::Status;
 pub(super) fn list(view: &View, request: &v1::ListStacksRequest) -> v1::ListStacksResponse {
     let named = view.stacks().filter(|stack| request.name.is_empty() || stack.name == request.name);
     let stacks = named.filter_map(|stack| record_of(view, &stack.name)).map(|stack| stack.as_ref().into());
-    v1::ListStacksResponse { stacks: stacks.collect(), keeps_deploys: keeps_deploys(view) }
+    v1::ListStacksResponse { stacks: stacks.collect(), keeps_deploys: true }
 }
 
 pub(super) fn intent(wire: v1::StackIntent) -> Result<Intent, Status> {
@@ -27,11 +27,5 @@ pub(super) fn intent(wire: v1::StackIntent) -> Result<Intent, Status> {
     if wire.stack.is_empty() {
         return Err(Status::invalid_argument("intent.stack: missing"));
     }
-    Ok(Intent {
-        stack: wire.stack,
-        action,
-        number: wire.number,
-        services: wire.services,
-        ..Intent::default()
-    })
+    Ok(Intent { stack: wire.stack, action, number: wire.number, services: wire.services })
 }

@@ -1,4 +1,4 @@
-//! Every stack file that a release accepts is still accepted, from an admin and from a user who is limited to the stack.
+//! Every stack file that the previous release accepts is still accepted, from an admin and from a user who is limited to the stack.
 //!
 //! The deploys are dry runs: the managers admit them in the same way, and no image is pulled.
 
@@ -9,8 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use swarm_tests::hosts::{Hosts, until};
+use swarm_types::version::Version;
 
-use super::{Programs, install, stop, with_releases};
+use super::{Programs, install, stop, with_previous_release};
 
 /// Directories of this repository with stack files, and with other YAML files.
 const OWN: [&str; 7] = [
@@ -20,26 +21,21 @@ const OWN: [&str; 7] = [
     "tests/clients",
     "tests/tests/hosts/adopt",
     "tests/tests/hosts/soak",
-    "tests/tests/hosts/upgrade/every_setting",
+    "tests/tests/hosts/upgrade/accepted",
 ];
 /// Directory beside the checkout with public stack files.
 const FIELD: &str = "../shared/field/stacks";
 
 #[test]
 fn our_stack_files_stay_accepted() {
-    with_releases(
-        "release with roles",
-        |programs| !programs.is_0_1(),
-        |programs| {
-            let mut files = Vec::from_iter(OWN.into_iter().flat_map(files_in));
-            let documents = include_str!("accepted.yaml").split("---\n").enumerate();
-            files.extend(
-                documents
-                    .map(|(number, text)| File { name: format!("accepted-{number}"), text: text.into() }),
-            );
-            compare(&programs, &files);
-        },
-    );
+    with_previous_release(|programs| {
+        let mut files = Vec::from_iter(OWN.into_iter().flat_map(files_in));
+        let documents = include_str!("accepted.yaml").split("---\n").enumerate();
+        files.extend(
+            documents.map(|(number, text)| File { name: format!("accepted-{number}"), text: text.into() }),
+        );
+        compare(&programs, &files);
+    });
 }
 
 #[test]
@@ -47,11 +43,7 @@ fn public_stack_files_stay_accepted() {
     if !repository().join(FIELD).is_dir() {
         return swarm_sys::testing::skip_missing(&format!("{FIELD} does not exist"));
     }
-    with_releases(
-        "release with roles",
-        |programs| !programs.is_0_1(),
-        |programs| compare(&programs, &files_in(FIELD)),
-    );
+    with_previous_release(|programs| compare(&programs, &files_in(FIELD)));
 }
 
 struct File {
@@ -88,7 +80,7 @@ fn compare(programs: &Programs, files: &[File]) {
     let limited = accepted.iter().filter(|(_, user)| *user == "limited").count();
     println!(
         "{}: of {} files, {} for admins and {limited} for limited users",
-        programs.version(),
+        Version::PREVIOUS,
         files.len(),
         accepted.len() - limited
     );
@@ -105,7 +97,7 @@ fn compare(programs: &Programs, files: &[File]) {
         deploy(&h, &new, file, user).err().map(|errors| format!("{} as {user}: {errors}", file.name))
     };
     let refusals = Vec::from_iter(accepted.into_iter().filter_map(refusal));
-    assert!(refusals.is_empty(), "{} has accepted these:\n{}", programs.version(), refusals.join("\n"));
+    assert!(refusals.is_empty(), "{} has accepted these:\n{}", Version::PREVIOUS, refusals.join("\n"));
     h.end();
 }
 

@@ -2,7 +2,7 @@
 
 use swarm_tests::hosts::{Hosts, until};
 
-use super::{install, stop, with_releases};
+use super::{install, stop, with_previous_release};
 
 const STACK: &str = "
 services:
@@ -24,48 +24,42 @@ fn separate_disks(h: &Hosts) {
 
 #[test]
 fn tasks_stay_with_the_data_from_before_the_upgrade() {
-    with_releases(
-        "release from 0.3.0 on",
-        |programs| programs.reports_level(),
-        |programs| {
-            ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
-            let mut h = programs.hosts(1, programs.old().join("swarmctl"));
-            separate_disks(&h);
-            let file = h.scratch().join("stack.yaml");
-            std::fs::write(&file, STACK).unwrap();
-            let deploy = format!("stack deploy -d --resolve-image never -c {} app", file.display());
-            h.ok("m1", "node update --availability pause m1");
-            h.ok("m1", &deploy);
-            h.until_running("m1", "app_db", 1);
-            until("the job has ended", || h.ok("m1", "service ps app_init").contains("Complete"));
-            h.ok("m1", "exec app_db touch /data/row");
-            h.ok("m1", "node update --availability active m1");
-            let task = h.running("m1", "app_db").remove(0).id;
+    with_previous_release(|programs| {
+        ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
+        let mut h = programs.hosts(1, programs.old().join("swarmctl"));
+        separate_disks(&h);
+        let file = h.scratch().join("stack.yaml");
+        std::fs::write(&file, STACK).unwrap();
+        let deploy = format!("stack deploy -d --resolve-image never -c {} app", file.display());
+        h.ok("m1", "node update --availability pause m1");
+        h.ok("m1", &deploy);
+        h.until_running("m1", "app_db", 1);
+        until("the job has ended", || h.ok("m1", "service ps app_init").contains("Complete"));
+        h.ok("m1", "exec app_db touch /data/row");
+        h.ok("m1", "node update --availability active m1");
+        let task = h.running("m1", "app_db").remove(0).id;
 
-            for host in ["m1", "w1"] {
-                install(&programs.new, &programs.of(host));
-                stop(&h, host);
-                h.cluster.start(host).unwrap();
-            }
-            h.use_swarmctl(programs.new.join("swarmctl"));
-            until("the same task is reachable", || h.ctl("m1", &format!("exec {task} true")).code == 0);
-            check_backups(&h, &deploy);
-            h.ok("m1", "stack rm app");
-            h.ok("m1", "node update --availability drain w1");
-            h.ok("m1", &deploy);
-            for service in ["app_db", "app_init"] {
-                until("it waits", || {
-                    h.ctl("m1", &format!("why {service}")).out.contains("is on w1 (drained)")
-                });
-            }
-            let disk = |host| h.scratch().join(format!("disk-{host}/db/row"));
-            std::fs::copy(disk("w1"), disk("m1")).unwrap();
-            h.ok("m1", &format!("volume use --node m1 {}/srv/db", h.scratch().display()));
-            h.until_running("m1", "app_db", 1);
-            h.ok("m1", "exec app_db test -e /data/row");
-            h.end();
-        },
-    );
+        for host in ["m1", "w1"] {
+            install(&programs.new, &programs.of(host));
+            stop(&h, host);
+            h.cluster.start(host).unwrap();
+        }
+        h.use_swarmctl(programs.new.join("swarmctl"));
+        until("the same task is reachable", || h.ctl("m1", &format!("exec {task} true")).code == 0);
+        check_backups(&h, &deploy);
+        h.ok("m1", "stack rm app");
+        h.ok("m1", "node update --availability drain w1");
+        h.ok("m1", &deploy);
+        for service in ["app_db", "app_init"] {
+            until("it waits", || h.ctl("m1", &format!("why {service}")).out.contains("is on w1 (drained)"));
+        }
+        let disk = |host| h.scratch().join(format!("disk-{host}/db/row"));
+        std::fs::copy(disk("w1"), disk("m1")).unwrap();
+        h.ok("m1", &format!("volume use --node m1 {}/srv/db", h.scratch().display()));
+        h.until_running("m1", "app_db", 1);
+        h.ok("m1", "exec app_db test -e /data/row");
+        h.end();
+    });
 }
 
 fn check_backups(h: &Hosts, deploy: &str) {

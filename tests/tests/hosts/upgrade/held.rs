@@ -2,7 +2,7 @@
 
 use swarm_tests::hosts::{Hosts, until};
 
-use super::{install, stop, with_releases};
+use super::{install, stop, with_previous_release};
 
 const STACK: &str = "x-server: &server
   image: demo:1
@@ -29,32 +29,26 @@ fn versions(h: &Hosts, service: &str, count: usize) -> String {
 
 #[test]
 fn a_paused_update_and_a_pending_release_continue() {
-    with_releases(
-        "release from 0.4.0 on",
-        |programs| programs.reports_level() && programs.version() != "0.3.0",
-        |programs| {
-            ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
-            let mut h = programs.hosts(1, programs.old().join("swarmctl"));
-            deploy(&h, "a", "a", 0);
-            deploy(&h, "bad", "b", 1);
-            install(&programs.new, &programs.of("m1"));
-            stop(&h, "m1");
-            h.cluster.start("m1").unwrap();
-            h.use_swarmctl(programs.new.join("swarmctl"));
-            let reasons = "service inspect -f '{{.Rollout.Reason}}' shop_db shop_api shop_web";
-            until("the results are as before", || {
-                h.ctl("m1", reasons).out == "paused\ndependency\ndependency\n"
-            });
-            h.ok("m1", "node update --availability drain w1");
-            h.ok("m1", "service scale -d shop_api=3");
-            h.ok("m1", "service rollback shop_db");
-            assert_eq!([versions(&h, "shop_api", 3), versions(&h, "shop_web", 2)], ["aaa", "aa"]);
-            h.ok("m1", "service update --env-add V=b shop_db");
-            until("the release has continued", || {
-                h.ok("m1", "service inspect -f '{{.Rollout.State}}' shop_web").trim() == "succeeded"
-            });
-            assert_eq!([versions(&h, "shop_api", 3), versions(&h, "shop_web", 2)], ["bbb", "bb"]);
-            h.end();
-        },
-    );
+    with_previous_release(|programs| {
+        ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
+        let mut h = programs.hosts(1, programs.old().join("swarmctl"));
+        deploy(&h, "a", "a", 0);
+        deploy(&h, "bad", "b", 1);
+        install(&programs.new, &programs.of("m1"));
+        stop(&h, "m1");
+        h.cluster.start("m1").unwrap();
+        h.use_swarmctl(programs.new.join("swarmctl"));
+        let reasons = "service inspect -f '{{.Rollout.Reason}}' shop_db shop_api shop_web";
+        until("the results are as before", || h.ctl("m1", reasons).out == "paused\ndependency\ndependency\n");
+        h.ok("m1", "node update --availability drain w1");
+        h.ok("m1", "service scale -d shop_api=3");
+        h.ok("m1", "service rollback shop_db");
+        assert_eq!([versions(&h, "shop_api", 3), versions(&h, "shop_web", 2)], ["aaa", "aa"]);
+        h.ok("m1", "service update --env-add V=b shop_db");
+        until("the release has continued", || {
+            h.ok("m1", "service inspect -f '{{.Rollout.State}}' shop_web").trim() == "succeeded"
+        });
+        assert_eq!([versions(&h, "shop_api", 3), versions(&h, "shop_web", 2)], ["bbb", "bb"]);
+        h.end();
+    });
 }

@@ -1,10 +1,10 @@
-//! Clients of a release and of today deploy and roll back one stack in turn, before, during and after the upgrade.
+//! Clients of the previous release and of today deploy and roll back one stack in turn, before, during and after the upgrade.
 
 use std::path::PathBuf;
 
 use swarm_tests::hosts::{Hosts, until};
 
-use super::{Programs, install, stop, with_releases};
+use super::{Programs, install, stop, with_previous_release};
 
 struct Team {
     hosts: Hosts,
@@ -81,11 +81,7 @@ services:
 #[test]
 fn clients_of_both_releases_undo_each_others_deploys() {
     use Client::{New, Old};
-    // Earlier clients undo only one deploy.
-    let undoes_failed_deploys = |programs: &Programs| {
-        programs.reports_level() && !["0.3.0", "0.4.0"].contains(&programs.version().as_str())
-    };
-    with_releases("release from 0.5.0 on", undoes_failed_deploys, |programs| {
+    with_previous_release(|programs| {
         ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
         let [old, new] = [programs.old(), programs.new.clone()].map(|programs| programs.join("swarmctl"));
         let mut team = Team { hosts: programs.hosts(1, old.clone()), old, new };
@@ -94,22 +90,12 @@ fn clients_of_both_releases_undo_each_others_deploys() {
         team.deploy(Old, "v1", "a");
         team.upgrade(&programs, "m1");
         team.deploy(New, "v2", "b");
-        if !programs.stores_deploys() {
-            team.hosts.refused("m1", "stack history shop", "upgrade all managers");
-        }
         team.roll_back(Old, "v1", "a");
 
         team.upgrade(&programs, "w1");
-        until("the managers keep records", || team.hosts.ctl("m1", "stack history shop").code == 0);
         team.deploy(Old, "v3", "c");
         team.roll_back(New, "v1", "a");
         team.deploy(Old, "bad", "d");
-        let has_level = team.new_client("info").contains("Feature Level: 7");
-        assert_eq!(
-            has_level,
-            programs.stores_deploys(),
-            "only a client that stores deploys raises the level"
-        );
         team.deploy(New, "v5", "e");
         assert_eq!(team.new_client("config ls -q"), "");
         team.roll_back(New, "v1", "a");
@@ -122,7 +108,7 @@ fn clients_of_both_releases_undo_each_others_deploys() {
         let history = team.new_client("stack history --format {{.Deploy}}{{.State}}{{.Changes}} shop");
         let first = "1succeeded~a ~web\n2undone~b ~web -a\n3undone~c ~web -a\n4undone~d ~web -a\n";
         let last = "5undone~e ~web -d\n6undone~f ~web -a\n7succeeded~g ~web -a\n8undone~h ~web -g\n";
-        assert_eq!(history, if programs.stores_deploys() { [first, last].concat() } else { last.to_owned() });
+        assert_eq!(history, [first, last].concat());
         team.choose(Old);
         team.hosts.ok("m1", "stack rm shop");
         team.choose(New);

@@ -228,10 +228,6 @@ fn new_objects_reach_no_host() {
     assert!(
         verdict(|draft| draft.put_data(object(DataKind::Secret, "login"))).contains("belongs to the cluster")
     );
-    let record = DataObject { id: "record".into(), ..object(DataKind::Config, "record") };
-    let record =
-        DataObject { spec: DataSpec { annotations: named("shop.removed"), ..record.spec }, ..record };
-    assert!(verdict(|draft| draft.put_data(record)).contains("only by `stack deploy --prune`"));
     let plain = |draft: &mut Draft| {
         (
             draft.put_network(network("back")),

@@ -354,21 +354,3 @@ fn the_services_of_a_limited_user_require_a_user_namespace() {
         Userns::Required
     );
 }
-
-#[test]
-fn the_record_of_pruned_services_has_its_label_from_the_start() {
-    let record = |labels| {
-        let annotations = Annotations { name: removal_record("shop"), labels };
-        let spec = DataSpec { annotations, ..DataSpec::default() };
-        DataObject { id: "record".into(), kind: DataKind::Config, spec, ..DataObject::default() }
-    };
-    let labeled = of("shop", "").labels;
-    for (first, is_allowed) in [(labeled.clone(), true), (swarm_types::meta::Labels::new(), false)] {
-        let refusal = verdict(Some(web("shop", |_| {})), |draft| {
-            draft.put_data(record(first));
-            draft.put_data(record(labeled.clone()));
-            draft.delete_service(&"shop".into())
-        });
-        assert_eq!(refusal.is_empty(), is_allowed, "{refusal}");
-    }
-}

@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::Message as _;
 use serde_json::Value;
 use swarm_manager_core::domain::label_domain;
 use swarm_proto::v1;
 use swarm_types::domain::Domain;
 use swarm_types::rights::{Right, Rights, redact};
-use swarm_types::stack::released::stack_of_removal_record;
 
 use super::response::edit;
 
@@ -181,27 +179,12 @@ impl Redactor {
         }
     }
 
-    /// Managers write configs with the settings of removed services: the labels of a Traefik, and the specs that a stack has pruned.
+    /// Managers write configs with the settings in the labels of a removed Traefik.
     fn data<'a>(self, all: impl IntoIterator<Item = &'a mut v1::DataObject>) {
         for spec in all.into_iter().flat_map(|object| &mut object.spec) {
             if spec.annotations.as_ref().is_some_and(|one| one.labels.contains_key(label_domain::LABEL)) {
                 spec.content = label_lines(&String::from_utf8_lossy(&spec.content)).into_bytes().into();
             }
-            if spec
-                .annotations
-                .as_ref()
-                .and_then(|one| stack_of_removal_record(&one.name, &one.labels))
-                .is_none()
-            {
-                continue;
-            }
-            let mut record = v1::ApplyRequest::decode(&spec.content[..]).unwrap_or_default();
-            for change in record.changes.iter_mut().flat_map(|one| &mut one.change) {
-                if let v1::cluster_change::Change::CreateService(create) = change {
-                    self.specs(&mut create.spec);
-                }
-            }
-            spec.content = record.encode_to_vec().into();
         }
     }
 
@@ -298,6 +281,7 @@ impl Redactor {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
     use swarm_proto::rights::RIGHTS;
 
     use super::*;

@@ -57,7 +57,6 @@ impl World {
             data: owned(view.data().filter(|data| !data.is_superseded)),
             services: owned(view.services()),
             record: record_of(&view, STACK).map(|record| Stack::clone(record)),
-            keeps_deploys: true,
             ..Cluster::default()
         };
         for service in &mut cluster.services {

@@ -1,21 +1,7 @@
-//! Stacks without a [record](super::Stack), whose last deploy was made before all managers ran 0.6.0. Their deploys are
-//! inferred from the labels and the histories of their services, and from the config [`removal_record`].
+//! Stacks without a [record](super::Stack): Docker's client has made them, or their services were restored from a backup. Their
+//! deploys are inferred from the labels and the histories of their services.
 
-use crate::meta::{Labels, STACK_LABEL};
 use crate::service::Service;
-
-/// Label of the config [`removal_record`] after a rollback has restored its objects.
-pub const RESTORED_LABEL: &str = "swarmd.stack.restored";
-
-/// Returns the name of the config with the services that the last deploy of a stack has removed.
-pub fn removal_record(stack: &str) -> String {
-    format!("{stack}.removed")
-}
-
-/// Returns the stack whose [`removal_record`] has this name and these labels.
-pub fn stack_of_removal_record<'a>(name: &str, labels: &'a Labels) -> Option<&'a str> {
-    labels.get(STACK_LABEL).map(String::as_str).filter(|stack| name == removal_record(stack))
-}
 
 /// Returns the highest number of a deploy that these services show, even if it was rolled back since.
 pub fn last_deploy<'a>(services: impl Iterator<Item = &'a Service>) -> u64 {
@@ -28,9 +14,8 @@ pub fn last_deploy<'a>(services: impl Iterator<Item = &'a Service>) -> u64 {
     services.map(of).max().unwrap_or_default()
 }
 
-/// Returns the number of the last deploy before `number` that has not failed. `recorded`: the number in the [`removal_record`],
-/// or 0. That has the removals of one deploy, so those of earlier ones cannot be undone.
-pub fn last_good(services: &[&Service], number: u64, recorded: u64) -> u64 {
+/// Returns the number of the last deploy before `number` that has not failed.
+pub fn last_good(services: &[&Service], number: u64) -> u64 {
     let has_failed = |deploy: &u64| {
         services.iter().any(|service| {
             // A deploy also fails by a broken service that it leaves unchanged.
@@ -39,8 +24,7 @@ pub fn last_good(services: &[&Service], number: u64, recorded: u64) -> u64 {
             has_never_worked(service, *deploy) || kept.is_some_and(|kept| has_never_worked(service, kept))
         })
     };
-    let good = (1..number).rfind(|deploy| !has_failed(deploy)).unwrap_or(number.saturating_sub(1));
-    good.max(recorded.saturating_sub(1))
+    (1..number).rfind(|deploy| !has_failed(deploy)).unwrap_or(number.saturating_sub(1))
 }
 
 /// True if a deploy has changed the service, and no retry or change by hand has made that work.
