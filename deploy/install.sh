@@ -84,10 +84,7 @@ look_at_host() {
     if [ -e /lib/systemd/system/swarmd.service ] || [ -e /usr/lib/systemd/system/swarmd.service ]; then
         fail "swarmd was installed here by a package: install the new package instead (apt install ./swarmd_….deb, dnf install ./swarmd-….rpm); nothing was changed"
     fi
-    # Older programs do not have this check.
-    if "$from/swarmd" --help | grep -q -e --check-host; then
-        "$from/swarmd" --check-host || fail "nothing was changed"
-    fi
+    "$from/swarmd" --check-host || fail "nothing was changed"
 }
 
 add_group() {

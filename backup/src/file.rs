@@ -1,7 +1,7 @@
 //! A backup as a file: its first line in clear, then the encrypted content.
 //!
 //! ```text
-//! swarm-backup 1 {"program":"swarmd 0.1.0","cluster":"default",…}
+//! swarm-backup 1 {"program":"swarmd 0.6.0","cluster":"default",…}
 //! age-encryption.org/v1
 //! …
 //! ```

@@ -40,7 +40,7 @@ impl Key {
     }
 
     /// Generates a key.
-    #[expect(deprecated, reason = "released managers and clients cannot read post-quantum keys")]
+    #[expect(deprecated, reason = "the previous release cannot read post-quantum keys")]
     pub fn generate() -> Key {
         Key(Identity::generate())
     }

@@ -75,9 +75,7 @@ impl From<Status> for Problem {
             // docker-py raises `ImageNotFound` for this.
             Some(Refusal::NoSuchImage) => (StatusCode::NOT_FOUND, message),
             Some(Refusal::Locked) => (StatusCode::SERVICE_UNAVAILABLE, LOCKED),
-            Some(Refusal::NoLeader | Refusal::NotAManager | Refusal::InUse | Refusal::UnknownCall) | None => {
-                (code, message)
-            }
+            Some(Refusal::NoLeader | Refusal::NotAManager | Refusal::InUse) | None => (code, message),
         };
         let needs_manager = status.code() == Code::Unimplemented || refusal == Some(Refusal::NotAManager);
         Problem { status: code, message: message.to_owned(), needs_manager, refusal }

@@ -4,8 +4,7 @@ use std::fmt;
 
 use swarm_types::rights::Rights;
 
-/// Beginning of the OU of a user with limited rights, which follow it. Released versions refuse an OU that is not that of a
-/// [`Role`].
+/// Beginning of the OU of a user with limited rights, which follow it.
 const LIMITED: &str = "swarm-user:";
 
 /// The role in the OU of a certificate, which is checked for every call.

@@ -210,7 +210,7 @@ fn client_verifier(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerif
 
 /// HTTP/2: the protocol of all connections between nodes.
 pub(crate) const ALPN: &[u8] = b"h2";
-/// HTTP/2 with Raft's messages only. Released managers choose [`ALPN`] instead.
+/// HTTP/2 with Raft's messages only.
 pub(crate) const RAFT_ALPN: &[u8] = b"swarm-raft";
 /// HTTP/1.1: the protocol of clients of Docker's API.
 pub(crate) const DOCKERS_ALPN: &[u8] = b"http/1.1";

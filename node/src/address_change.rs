@@ -12,7 +12,7 @@ use swarm_sys::file::{self, Durability};
 
 use crate::state_dir::{NodeRecord, StateDir};
 
-/// Name of the file. It is not part of the [`NodeRecord`], whose unknown keys earlier releases refuse.
+/// Name of the file. It is not part of the [`NodeRecord`], whose keys are fixed.
 pub(crate) const FILE: &str = "address.json";
 
 /// An interface of the host.

@@ -28,6 +28,7 @@ mod service_version;
 mod stack;
 mod standalone;
 mod standby;
+mod stored_reason;
 mod task;
 mod task_origin;
 mod trusted_proxy;

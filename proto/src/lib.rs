@@ -19,7 +19,6 @@ pub mod docker_route;
 mod image_name;
 mod networks;
 pub mod refusal;
-mod released_text;
 pub mod rights;
 mod save_method;
 pub mod snapshot;

@@ -9,9 +9,7 @@ mod escape;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use crate::correction::{Correction, Kept};
-use crate::interpolate::{Expanded, Expansion, Lookup, Origin, expand, expand_as_released};
-use crate::message::Position;
+use crate::interpolate::{Expanded, Expansion, Lookup, Origin, expand};
 use crate::node::quoted;
 
 /// Most bytes that variables add to the values of one file. Each line can double the length of a value.
@@ -33,11 +31,9 @@ pub(crate) struct Parsed {
     pub(crate) warnings: Vec<Problem>,
     /// Names of the variables that values refer to and that are not set, with the line.
     pub(crate) unset: Vec<(u32, String)>,
-    /// Their positions have no file.
-    pub(crate) corrections: Vec<Correction>,
 }
 
-/// Variables outside of a file, and the way in which it is read.
+/// Variables outside of a file.
 #[derive(Clone, Copy)]
 pub(crate) struct Surroundings<'a> {
     /// Variables of the project, which take precedence.
@@ -46,36 +42,19 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) environment: Lookup<'a>,
     /// Variables of the service's earlier files.
     pub(crate) earlier: Lookup<'a>,
-    pub(crate) kept: &'a Kept,
-    /// True if an invalid line only leaves its variable unset, as in `.env`.
-    pub(crate) skips_invalid_lines: bool,
 }
 
 impl<'a> Surroundings<'a> {
     /// Returns the surroundings of a file that belongs to no service.
     pub(crate) fn of(project: Lookup<'a>) -> Self {
         let none = &|_: &str| None;
-        Surroundings {
-            project,
-            environment: none,
-            earlier: none,
-            kept: &Kept::None,
-            skips_invalid_lines: false,
-        }
+        Surroundings { project, environment: none, earlier: none }
     }
 }
 
 /// Parses a file. Values may refer to earlier variables and to those of the surroundings.
 pub(crate) fn parse(text: &str, around: &Surroundings<'_>) -> Parsed {
-    let mut reader = Reader {
-        text,
-        rest: text,
-        number: 1,
-        around,
-        parsed: Parsed::default(),
-        added: 0,
-        follows_quote: false,
-    };
+    let mut reader = Reader { text, rest: text, number: 1, around, parsed: Parsed::default(), added: 0 };
     while !reader.rest.is_empty() {
         let start = reader.rest;
         reader.line();
@@ -114,12 +93,8 @@ fn bad_name(name: &str) -> Option<String> {
 }
 
 /// A value without its quotes and escapes, before variables are replaced.
-struct Template<'a> {
-    /// The value in the file.
-    written: &'a str,
+struct Template {
     text: String,
-    /// The same as 0.5.0 reads it.
-    released: String,
     has_variables: bool,
 }
 
@@ -132,13 +107,10 @@ struct Reader<'a> {
     parsed: Parsed,
     /// Bytes that variables have added to the values so far.
     added: usize,
-    /// True if `rest` begins after a closed quote, where 0.5.0 has refused anything but a comment.
-    follows_quote: bool,
 }
 
 impl<'a> Reader<'a> {
     fn line(&mut self) {
-        let follows_quote = std::mem::take(&mut self.follows_quote);
         let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
         self.rest = rest;
         let trimmed = line.trim();
@@ -161,29 +133,21 @@ impl<'a> Reader<'a> {
             Some(value) if value.starts_with(['"', '\'']) => self.quoted(value),
             Some(value) => Some(self.unquoted(value, trimmed)),
         };
-        let was_refused = follows_quote || self.follows_quote;
-        let value = template.and_then(|template| self.value(name, &template, was_refused));
+        let value = template.and_then(|template| self.value(&template));
         self.parsed.found.extend(value.map(|value| (name.to_owned(), value)));
     }
 
-    fn unquoted(&mut self, value: &'a str, line: &str) -> Template<'a> {
-        let before = |end: Option<usize>| value[..end.unwrap_or(value.len())].trim_end().to_owned();
+    fn unquoted(&mut self, value: &'a str, line: &str) -> Template {
         let is_only_comment = value.starts_with('#') && !line.contains("=#");
         if is_only_comment {
             self.warn("`#` begins the value, not a comment, as in Compose: write `\"\"` before it for an empty value");
         }
-        let released_end =
-            if is_only_comment { Some(0) } else { value.find(" #").or_else(|| value.find("\t#")) };
-        Template {
-            written: value,
-            text: before(value.find(" #")),
-            released: before(released_end),
-            has_variables: true,
-        }
+        let text = value.split_once(" #").map_or(value, |(before, _)| before);
+        Template { text: text.trim_end().to_owned(), has_variables: true }
     }
 
     /// Parses a quoted value, which may span several lines. `value` starts at the quote.
-    fn quoted(&mut self, value: &'a str) -> Option<Template<'a>> {
+    fn quoted(&mut self, value: &'a str) -> Option<Template> {
         let from = value.as_ptr().addr() - self.text.as_ptr().addr(); // `value` is a slice of `text`
         let all = &self.text[from..];
         let quote = all.chars().next()?;
@@ -197,14 +161,10 @@ impl<'a> Reader<'a> {
             self.problem(format!("the quote of {} is not closed: add {quote} at its end", quoted(value)));
             return None;
         };
-        let (written, after) = all.split_at(end + 2);
-        self.after_quote(after)?;
+        self.after_quote(&all[end + 2..])?;
         let inner = all[1..=end].replace("\r\n", "\n");
-        let (text, released) = match quote {
-            '"' => (escape::replace(&inner), escape::replace_as_released(&inner)),
-            _ => (inner.replace("\\'", "'"), inner.replace("\\'", "'")),
-        };
-        Some(Template { written, text, released, has_variables: quote == '"' })
+        let text = if quote == '"' { escape::replace(&inner) } else { inner.replace("\\'", "'") };
+        Some(Template { text, has_variables: quote == '"' })
     }
 
     /// Continues after a closed quote. Compose reads a name there as the next variable; none if there is anything else.
@@ -222,16 +182,12 @@ impl<'a> Reader<'a> {
             return None;
         }
         self.warn("the text after the closed quote is not part of the value: quote the whole value");
-        (self.rest, self.follows_quote) = (after, true);
+        self.rest = after;
         Some(())
     }
 
-    /// Returns the value of a variable. `was_refused`: 0.5.0 does not accept its line.
-    fn value(&mut self, name: &str, template: &Template<'_>, was_refused: bool) -> Option<String> {
-        let added = self.added;
-        let released = self.expand(template, true).ok().filter(|_| !was_refused);
-        self.added = added;
-        let corrected = self.expand(template, false);
+    fn value(&mut self, template: &Template) -> Option<String> {
+        let expansion = self.expand(template);
         if self.added > MOST_ADDED {
             let most = MOST_ADDED >> 20;
             self.problem(format!(
@@ -240,9 +196,8 @@ impl<'a> Reader<'a> {
             self.rest = "";
             return None;
         }
-        // The escapes of 0.5.0 can give a valid text where those of Compose do not.
-        let corrected = match corrected.or_else(|problems| released.clone().ok_or(problems)) {
-            Ok(corrected) => corrected,
+        let Expanded { text, unset } = match expansion {
+            Ok(expanded) => expanded,
             Err(problems) => {
                 for text in problems {
                     self.problem(format!("{text} (in single quotes `$` has no meaning)"));
@@ -250,41 +205,17 @@ impl<'a> Reader<'a> {
                 return None;
             }
         };
-        let written = format!("{name}={}", template.written);
-        let Expanded { text, unset } = self.choose(written, released, corrected)?;
         self.parsed.unset.extend(unset.into_iter().map(|name| (self.number, name)));
         Some(text)
     }
 
-    /// Notes a correction if the two values differ, and returns the one to use.
-    fn choose(
-        &mut self,
-        written: String,
-        released: Option<Expanded>,
-        corrected: Expanded,
-    ) -> Option<Expanded> {
-        let released_text = released.as_ref().map(|released| &released.text);
-        if released_text.map_or(!self.around.skips_invalid_lines, |text| *text == corrected.text) {
-            return Some(corrected);
-        }
-        let is_kept = self.around.kept.contains(&written);
-        self.parsed.corrections.push(Correction {
-            at: Position { line: self.number, column: 1, ..Position::default() },
-            written,
-            released: released_text.cloned().unwrap_or_default(),
-            corrected: corrected.text.clone(),
-        });
-        if is_kept { released } else { Some(corrected) }
-    }
-
-    fn expand(&mut self, template: &Template<'_>, as_released: bool) -> Expansion {
+    fn expand(&mut self, template: &Template) -> Expansion {
         if !template.has_variables {
             return Ok(Expanded { text: template.text.clone(), unset: Vec::new() });
         }
-        let Surroundings { project, environment, earlier, .. } = self.around;
+        let Surroundings { project, environment, earlier } = self.around;
         let own = |name: &str| self.parsed.found.get(name).cloned();
-        let sources: &[Lookup<'_>] =
-            if as_released { &[project, &own] } else { &[project, environment, &own, earlier] };
+        let sources: [Lookup<'_>; 4] = [*project, *environment, &own, *earlier];
         let added = Cell::new(self.added);
         let lookup = |name: &str| {
             let value =
@@ -292,10 +223,7 @@ impl<'a> Reader<'a> {
             added.set(added.get() + value.len());
             Some(value)
         };
-        let expansion = match as_released {
-            true => expand_as_released(&template.released, &lookup, Origin::EnvFile),
-            false => expand(&template.text, &lookup, Origin::EnvFile),
-        };
+        let expansion = expand(&template.text, &lookup, Origin::EnvFile);
         self.added = added.get();
         expansion
     }

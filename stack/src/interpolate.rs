@@ -2,13 +2,13 @@
 //! sign.
 //!
 //! Docker's two clients disagree about braces and dollar signs in a default. A text has the value that `compose` gives it, with two
-//! exceptions that keep `released` values: Compose refuses the text, or it is in a stack and `docker_stack` has that value too.
+//! exceptions that have the value of `explaining`: Compose refuses the text, or it is in a stack and `docker_stack` has that value too.
 
 mod compose;
 mod docker_stack;
-mod released;
+mod explaining;
 
-pub(crate) use released::variables;
+pub(crate) use explaining::variables;
 
 /// Function that returns the value of a variable.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -42,30 +42,26 @@ pub(crate) type Expansion = Result<Expanded, Vec<String>>;
 /// Replaces the variables of a text.
 pub(crate) fn expand(text: &str, lookup: Lookup<'_>, origin: Origin) -> Expansion {
     if origin == Origin::Stack
-        && let Ok(released) = released::expand(text, lookup)
-        && docker_stack::expand(text, lookup).as_ref() == Some(&released.text)
+        && let Ok(expanded) = explaining::expand(text, lookup)
+        && docker_stack::expand(text, lookup).as_ref() == Some(&expanded.text)
     {
-        return Ok(released);
+        return Ok(expanded);
     }
     if let Some(expanded) = compose::expand(text, lookup) {
         return Ok(expanded);
     }
+    let explained = match origin {
+        Origin::Local => explaining::expand_locally(text, lookup),
+        Origin::Stack | Origin::EnvFile => explaining::expand(text, lookup),
+    };
     // A single `$` is named only if nothing else is wrong.
-    expand_as_released(text, lookup, origin)
-        .or_else(|problems| released::expand_locally(text, lookup).and(Err(problems)))
+    explained.or_else(|problems| explaining::expand_locally(text, lookup).and(Err(problems)))
 }
 
-/// Replaces the variables of a text as 0.5.0 does.
-pub(crate) fn expand_as_released(text: &str, lookup: Lookup<'_>, origin: Origin) -> Expansion {
-    match origin {
-        Origin::Local => released::expand_locally(text, lookup),
-        Origin::Stack | Origin::EnvFile => released::expand(text, lookup),
-    }
-}
-
-/// True if [`expand_as_released`] has failed for a `$` that begins no variable, as `docker stack` does.
-pub(crate) fn has_single_dollar(released: &Expansion) -> bool {
-    released.as_ref().is_err_and(|problems| problems.iter().any(|problem| problem == released::LONE_DOLLAR))
+/// True if a text has a `$` that begins no variable, which `docker stack` refuses.
+pub(crate) fn has_single_dollar(text: &str, lookup: Lookup<'_>) -> bool {
+    let problems = explaining::expand(text, lookup).err().unwrap_or_default();
+    problems.iter().any(|problem| problem == explaining::LONE_DOLLAR)
 }
 
 /// Returns the error message for a variable that is not set.

@@ -11,7 +11,6 @@
 //! [`export`] writes a file for that state.
 
 mod check;
-mod correction;
 mod decode;
 pub mod document;
 mod env_file;
@@ -33,7 +32,6 @@ pub mod value;
 mod variable;
 mod yaml;
 
-pub use correction::{Corrections, Kept, Readings, Settings};
 pub use decode::LARGEST_FILE;
 pub use load::{
     Choice, Isolated, Loaded, NamedPath, PathUse, Source, Unresolved, Upload, Written, load, load_written,

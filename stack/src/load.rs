@@ -14,10 +14,9 @@ mod written;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check;
-use crate::correction::{Corrections, Kept};
 use crate::decode::{LARGEST_FILE, decode};
 use crate::env_file::{self, Surroundings};
-use crate::interpolate::{Origin, expand_as_released};
+use crate::interpolate::{Origin, expand};
 use crate::message::{Message, Position, Report};
 use crate::model::Project;
 use crate::node::Node;
@@ -73,8 +72,6 @@ pub struct Choice {
     pub is_local: bool,
     /// Parts of the files that stay as they are written.
     pub unresolved: Unresolved,
-    /// Texts that keep the values that 0.5.0 gives them.
-    pub kept: Kept,
 }
 
 /// Steps that [`load`] leaves out, for programs that print the files.
@@ -105,8 +102,6 @@ pub struct Loaded {
     pub variables: BTreeMap<String, String>,
     /// Variables that the files refer to, even if there are errors.
     pub used_variables: BTreeMap<String, Variable>,
-    /// Values that 0.5.0 reads differently. The warnings about those that are kept are not in `warnings`.
-    pub corrections: Corrections,
     /// Names of the files, indexed by [`Position::file`].
     pub(crate) names: Vec<String>,
     /// Variables that contain the content of secrets and configs.
@@ -134,22 +129,13 @@ pub fn variables_in(path: &str, source: &dyn Source) -> std::io::Result<BTreeMap
     Ok(env_file::parse(&text, &Surroundings::of(&|name| source.variable(name))).found)
 }
 
-/// Reads a stack. One that is valid only with the values of 0.5.0 keeps those.
+/// Reads a stack.
 pub fn load(choice: &Choice, source: &dyn Source) -> Loaded {
-    let loaded = load_once(choice, source);
-    if loaded.project.is_some() || !loaded.corrections.are_applied() {
-        return loaded;
-    }
-    let released = load_once(&Choice { kept: Kept::All, ..choice.clone() }, source);
-    if released.project.is_some() { released } else { loaded }
-}
-
-fn load_once(choice: &Choice, source: &dyn Source) -> Loaded {
     let mut loader = Loader::new(choice, source);
     let project = loader.project(choice);
     loader.warn_of_unset();
     let name = loader.variable(0, PROJECT_NAME).unwrap_or_default();
-    let Loader { report, names, contents, left_out, scopes, corrections, used_variables, .. } = loader;
+    let Loader { report, names, contents, left_out, scopes, used_variables, .. } = loader;
     Loaded {
         project: project.filter(|_| report.errors.is_empty()),
         errors: report.error_messages(&names),
@@ -158,7 +144,6 @@ fn load_once(choice: &Choice, source: &dyn Source) -> Loaded {
         left_out,
         variables: scopes.into_iter().next().map(Scope::into_variables).unwrap_or_default(),
         used_variables,
-        corrections: Corrections { names: names.clone(), ..corrections },
         names,
         contents,
     }
@@ -198,7 +183,6 @@ struct Loader<'a> {
     unset: Unset,
     /// See [`Loaded::used_variables`].
     used_variables: BTreeMap<String, Variable>,
-    corrections: Corrections,
     /// True if texts with variables are not converted to long forms.
     keeps_texts: bool,
 }
@@ -221,7 +205,6 @@ impl<'a> Loader<'a> {
             left_out: BTreeSet::new(),
             unset: Unset::default(),
             used_variables: BTreeMap::new(),
-            corrections: Corrections { kept: choice.kept.clone(), ..Corrections::default() },
             keeps_texts: false,
         }
     }
@@ -273,9 +256,8 @@ impl<'a> Loader<'a> {
         let first = choice.files.first().map(String::as_str).unwrap_or_default();
         let file = self.open(&path_of(here, first), first, folder, scope);
         let own = file.and_then(|file| self.files[file].tree.text_of("name").map(str::to_owned));
-        // A valid name has no character about which Docker's clients disagree.
         let lookup = |name: &str| self.variable(scope, name);
-        let own = own.and_then(|name| expand_as_released(&name, &lookup, Origin::Stack).ok());
+        let own = own.and_then(|name| expand(&name, &lookup, Origin::Stack).ok());
         let own = own.map(|name| name.text).filter(|name| !name.is_empty());
         let of_folder = || {
             let last = folder.rsplit('/').next().unwrap_or_default().to_lowercase();

@@ -3,8 +3,7 @@
 //! [`plan`] compares the specs of a stack with the state of the cluster. `compare` converts a service's new spec to the
 //! form in which managers store it, `equivalent` ignores differences without a meaning,
 //! `fields` lists the differences of two specs with the key names of stack files,
-//! `prune` selects what is removed, `refusal` finds changes that cannot be made, `rollback` undoes a deploy, and `released`
-//! serves stacks of which the managers have no record.
+//! `prune` selects what is removed, `refusal` finds changes that cannot be made, and `rollback` undoes a deploy.
 
 mod collector;
 mod compare;
@@ -28,7 +27,7 @@ use swarm_types::stack::Stack;
 use swarm_types::volume::{Volume, VolumeSpec};
 
 use crate::specs::{NAMESPACE_LABEL, StackService, StackSpec};
-pub use fields::{Difference, differences, settings};
+pub use fields::{Difference, differences};
 pub use prune::{Needed, removal};
 pub use refusal::refusals;
 pub use rollback::{Return, is_undone, last_deploy, return_point, way_back};

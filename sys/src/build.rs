@@ -1,4 +1,4 @@
-//! Commit from which the running program was built, as a text such as `ff0f34091 2026-12-24T04:31Z`.
+//! Commit from which the running program was built, as a text such as `63b6b7202 2026-12-24T04:31Z`.
 //!
 //! Only the small files with `main` read it at compile time (`SWARM_BUILD`, which `cargo xtask` sets), so that a new commit
 //! compiles nothing else again.
@@ -23,7 +23,7 @@ pub fn commit() -> &'static str {
     get().split(' ').next().unwrap_or_default()
 }
 
-/// Returns a version with the build behind it: `0.2.0 (ff0f34091 2026-12-24T04:31Z)`.
+/// Returns a version with the build behind it: `0.6.0 (63b6b7202 2026-12-24T04:31Z)`.
 pub fn with_version(version: &'static str) -> &'static str {
     static TEXT: OnceLock<String> = OnceLock::new();
     match get() {

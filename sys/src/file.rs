@@ -35,8 +35,7 @@ pub fn replace(path: &Path, content: &[u8], durability: Durability) -> io::Resul
     }
 }
 
-/// Name of the reserve file of a folder, see [`replace_reserved`]. Older releases remove it as an unfinished temporary
-/// file.
+/// Name of the reserve file of a folder, see [`replace_reserved`].
 pub const RESERVE: &str = ".reserve.tmp";
 /// Smallest size of a reserve, in bytes.
 const LEAST_RESERVE: usize = 16 << 10;

@@ -1,38 +1,34 @@
-//! Compares a program's command line with `*/commands.txt`: every line that a release accepted must still be
+//! Compares a program's command line with `commands.txt` of the previous release: every line that it accepted must still be
 //! accepted. The tests of `ctl` and `node` include this file, because only those crates have the command lines.
 
 use std::fs;
-use std::path::Path;
 
 use clap::{Arg, Command};
+use swarm_types::version::Version;
 
-/// Returns the lines of all releases that `program` no longer accepts, each with the reason.
+/// Returns the lines that `program` no longer accepts, each with the reason.
 pub(crate) fn refused(mut program: Command) -> Vec<String> {
     program.build();
     let mut refused = Vec::new();
     let mut count = 0;
-    let folder = Path::new("../tests/releases");
-    for release in fs::read_dir(folder).expect("the folder of releases") {
-        let Ok(text) = fs::read_to_string(release.expect("a release").path().join("commands.txt")) else {
+    let path = format!("../tests/releases/{}/commands.txt", Version::PREVIOUS);
+    let text = fs::read_to_string(path).expect("the previous release is recorded");
+    for line in text.lines() {
+        let (command, rest) = line.split_once(": ").expect("a command and what it takes");
+        let mut words = command.split(' ');
+        if words.next() != Some(program.get_name()) {
             continue;
-        };
-        for line in text.lines() {
-            let (command, rest) = line.split_once(": ").expect("a command and what it takes");
-            let mut words = command.split(' ');
-            if words.next() != Some(program.get_name()) {
-                continue;
-            }
-            count += 1;
-            let found = words.try_fold(&program, |command, word| command.find_subcommand(word));
-            let why = match found {
-                None => Some("no such command".to_owned()),
-                Some(found) if rest.starts_with("--") && !rest.contains('<') => flag(found, rest),
-                Some(found) => arguments(found, rest),
-            };
-            refused.extend(why.map(|why| format!("{line}: {why}")));
         }
+        count += 1;
+        let found = words.try_fold(&program, |command, word| command.find_subcommand(word));
+        let why = match found {
+            None => Some("no such command".to_owned()),
+            Some(found) if rest.starts_with("--") && !rest.contains('<') => flag(found, rest),
+            Some(found) => arguments(found, rest),
+        };
+        refused.extend(why.map(|why| format!("{line}: {why}")));
     }
-    assert!(count > 0, "no release has a line for {}", program.get_name());
+    assert!(count > 0, "the release has no line for {}", program.get_name());
     refused
 }
 

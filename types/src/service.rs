@@ -10,7 +10,6 @@ pub mod version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::container::{Follow, Mount, MountKind, VolumeMount};
 use crate::domain::Domain;
 use crate::id::{DataId, ServiceId};
 use crate::job::run::Runs;
@@ -24,7 +23,6 @@ use crate::stack::writer::EarlierWriter;
 use crate::task::policy::UpdatePolicy;
 use crate::task::{self, TaskSpec};
 use crate::time::Timestamp;
-use crate::volume::is_shared;
 
 /// A service as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -53,7 +51,7 @@ pub struct Service {
     pub is_previous_unproven: bool,
     /// True if the last update came from a client of Docker's API and changed nothing.
     pub is_repeated: bool,
-    /// State of the release of its template. None if a manager before 0.5.0 has written the service.
+    /// State of the release of its template. None if the service was stored without one.
     pub release: Option<Release>,
     /// Highest number of a stack deploy that has changed it, even if that was rolled back; 0: none, or unknown.
     pub last_deploy: u64,
@@ -205,21 +203,6 @@ impl ServiceSpec {
     pub fn waits_for_volume(&self, id: &ServiceId, name: &str) -> bool {
         !self.mode.is_per_node()
             && task::volume::mounts_of(self, id, name).any(|volume| volume.follow.waits())
-    }
-    /// Returns the mounts of volumes with data on nodes for which no user has chosen whether tasks wait for it: releases
-    /// without this choice let tasks start elsewhere.
-    pub fn unchosen_mounts(&self) -> impl Iterator<Item = (&Mount, &VolumeMount)> + use<'_> {
-        let mounts = self.task.container.mounts.iter().filter(|_| !self.mode.is_per_node());
-        mounts.filter_map(|mount| match &mount.kind {
-            MountKind::Volume(volume)
-                if volume.follow == Follow::Unset
-                    && !mount.source.is_empty()
-                    && !is_shared(&volume.options) =>
-            {
-                Some((mount, volume))
-            }
-            MountKind::Volume(_) | MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
-        })
     }
     /// Returns the policy for a rollback.
     pub fn rollback_policy(&self) -> &UpdatePolicy {

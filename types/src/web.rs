@@ -90,7 +90,7 @@ pub enum LoginKind {
     Sso {
         /// ID of the user at the provider.
         subject: String,
-        /// [Other names](sso::Identity::aliases) of the user. Empty in logins of 0.5.0.
+        /// [Other names](sso::Identity::aliases) of the user.
         aliases: Vec<String>,
     },
 }
@@ -110,7 +110,7 @@ impl Login {
             LoginKind::Invitation | LoginKind::Invited => &[][..],
             LoginKind::Sso { aliases, .. } => aliases,
         };
-        // 0.5.0 stored no aliases, but an account name is often the address.
+        // A stored login may lack its aliases, but an account name is often the address.
         let account = self.user.strip_prefix(sso::UNVERIFIED).filter(|account| account.contains('@'));
         [self.user.as_str()].into_iter().chain(account).chain(aliases.iter().map(String::as_str))
     }

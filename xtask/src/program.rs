@@ -47,7 +47,7 @@ fn with_build(mut command: Command) -> Command {
     command
 }
 
-/// Returns for example `ff0f34091 2026-12-24T04:31Z`, or `None` outside of a repository. A commit with changes is `-dirty`.
+/// Returns for example `63b6b7202 2026-12-24T04:31Z`, or `None` outside of a repository. A commit with changes is `-dirty`.
 fn build() -> Option<String> {
     let git = |words: &[&str]| {
         let mut git = Command::new("git");

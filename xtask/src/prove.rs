@@ -3,6 +3,7 @@
 //! To add one, add a row to [`PROOFS`].
 
 mod adopt;
+mod arm64;
 mod docker;
 mod fuzz;
 mod quick_start;
@@ -11,7 +12,6 @@ mod reliability;
 mod shutdown;
 mod standby;
 mod testbed;
-mod toolchains;
 mod tutorial;
 mod upgrade;
 
@@ -72,24 +72,14 @@ const PROOFS: &[Proof] = &[
     },
     Proof {
         name: "machines/upgrade",
-        about: "an upgrade by package from each release from 0.2.0 on, under requests",
+        about: "an upgrade by package from the previous release, under requests",
         run: upgrade::run,
     },
-    Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64 },
+    Proof { name: "machines/arm64", about: "the installation and the self-test on arm64", run: arm64::boot },
     Proof {
-        name: "toolchains/oldest",
-        about: "the binaries compile with the oldest supported Rust; needs it in SWARM_OLDEST_RUST",
-        run: |_, _| toolchains::oldest(),
-    },
-    Proof {
-        name: "toolchains/arm64",
-        about: "the binaries compile for arm64; needs a toolchain in SWARM_ARM64_RUST",
-        run: |_, _| toolchains::arm64(),
-    },
-    Proof {
-        name: "releases",
-        about: "upgrades from every release, none of which can undo a setting; needs their binaries",
-        run: |_, _| releases(),
+        name: "arm64",
+        about: "the binaries compile for arm64; needs Rust's standard library for it",
+        run: |_, _| arm64::compile(),
     },
     Proof {
         name: "docker/conformance",
@@ -98,7 +88,7 @@ const PROOFS: &[Proof] = &[
     },
     Proof {
         name: "values",
-        about: "Docker's clients and 0.5.0 read 5000 texts and env files as recorded; needs the binaries of 0.5.0",
+        about: "Docker's clients read 5000 texts and env files as recorded",
         run: |_, _| docker::values(),
     },
     Proof {
@@ -354,33 +344,6 @@ fn table(rows: &[Row]) -> String {
 fn long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<Verdict> {
     let skipped = rings::run_long_form(binary, args, variables)?;
     Ok(if skipped.is_empty() { Verdict::Passed } else { Verdict::Skipped(skipped.join("; ")) })
-}
-
-fn releases() -> Result<Verdict> {
-    let dirs = match environment::all_releases() {
-        Ok(dirs) => std::env::join_paths(dirs)?,
-        Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
-    };
-    long_form("hosts", &["upgrade::"], &[(environment::RELEASES, &dirs.to_string_lossy())])
-}
-
-fn arm64(options: &Options, name: &'static str) -> Result<Verdict> {
-    let architecture = Architecture::Arm64;
-    let programs = match &options.arm64_programs {
-        Some(programs) => programs.clone(),
-        None if Architecture::HOST == architecture => options.programs()?,
-        None if dist::can_build(architecture) => dist::build("release", architecture)?,
-        None => {
-            let remedy = "run `rustup target add aarch64-unknown-linux-gnu`, or use --arm64-programs";
-            return Ok(Verdict::Skipped(format!("Rust has no standard library for arm64 here: {remedy}")));
-        }
-    };
-    Testbed::new(name, &programs, architecture, options.keeps_failed)?.run(|bed| {
-        let [machine] = bed.boot([System { architecture, has_own_time: true, ..System::DEBIAN_12 }])?;
-        bed.install(&machine)?;
-        bed.self_test(&machine)
-    })?;
-    Ok(Verdict::Passed)
 }
 
 #[cfg(test)]

@@ -288,10 +288,7 @@ impl Run<'_> {
             Tier::Gate => {
                 println!("left to `.ci/full`:");
                 left.for_each(|(binary, test)| println!("  {binary}::{}", test.name));
-                println!(
-                    "  the ring {}, all releases but the newest, and the other toolchains",
-                    table::FULL_ONLY_RING
-                );
+                println!("  the ring {}, and the check for arm64", table::FULL_ONLY_RING);
             }
             Tier::All => {}
         }

@@ -151,15 +151,9 @@ async fn revoke(name: String, globals: &Globals) -> Outcome {
     let client = Client::connect(globals).await?;
     let before = client.control().get_cluster(GetClusterRequest {}).await.map(tonic::Response::into_inner);
     client.control().update_cluster(request).await?;
-    // Fails if the caller's own certificate was revoked.
-    let cluster = client.control().get_cluster(GetClusterRequest {}).await;
-    let sessions = match cluster {
-        Ok(answer) if !answer.get_ref().lists_admin_certificates => {
-            ". Open sessions continue, because the leader runs an older release: restart swarmd on all managers to end them"
-        }
-        Ok(_) | Err(_) => ", and their open sessions are closed.",
-    };
-    output::line(&format!("All certificates issued for {name} so far are revoked{sessions}"));
+    output::line(&format!(
+        "All certificates issued for {name} so far are revoked, and their open sessions are closed."
+    ));
     if let Some(warning) = before.ok().and_then(|before| unlisted(&name, &before)) {
         output::warnings(&[warning]);
     }
@@ -182,10 +176,10 @@ async fn confirm(names: Vec<String>, globals: &Globals) -> Outcome {
     Ok(())
 }
 
-/// Returns a warning if no certificate with this name is listed, as after a typo. It is no error: certificates of former releases
-/// are listed only after their next use.
+/// Returns a warning if no certificate with this name is listed, as after a typo. It is no error: a certificate that was issued
+/// before the cluster had the list is listed only after its next use.
 fn unlisted(name: &str, answer: &GetClusterResponse) -> Option<String> {
-    let cluster = answer.cluster.as_ref().filter(|_| answer.lists_admin_certificates)?;
+    let cluster = answer.cluster.as_ref()?;
     let is_listed = cluster.admin_certificates.values().any(|one| one.name == name);
     (!is_listed).then(|| {
         format!(
@@ -249,11 +243,9 @@ mod tests {
     fn a_typo_in_the_revoked_name_is_a_warning() {
         let alice = AdminCertificate { name: "alice".into(), ..Default::default() };
         let cluster = Cluster { admin_certificates: [("1".to_owned(), alice)].into(), ..Default::default() };
-        let mut answer =
+        let answer =
             GetClusterResponse { cluster: Some(cluster), lists_admin_certificates: true, level: None };
         assert_eq!(unlisted("alice", &answer), None);
         assert!(unlisted("alcie", &answer).unwrap().starts_with("no certificate was listed for alcie"));
-        answer.lists_admin_certificates = false;
-        assert_eq!(unlisted("alcie", &answer), None, "a leader of a former release has no list");
     }
 }

@@ -10,7 +10,6 @@ mod in_both;
 mod limit;
 mod log;
 mod open_port;
-mod released;
 mod screen;
 mod service;
 

@@ -305,9 +305,6 @@ impl From<Status> for Failure {
                 "{text}. Nothing is known to have changed; try again, and see `swarmctl info` if the error persists."
             )),
             Code::DeadlineExceeded => Failure::Refused(format!("request timed out: {text}")),
-            _ if Refusal::of(&status) == Some(Refusal::UnknownCall) => Failure::Refused(format!(
-                "a manager runs an earlier release without this command ({text}): upgrade the cluster first"
-            )),
             Code::PermissionDenied | Code::Unauthenticated => Failure::Refused(format!("not allowed: {text}")),
             Code::Internal | Code::Unknown | Code::DataLoss => {
                 Failure::Refused(format!("the daemon failed: {text} (see its log for details)"))

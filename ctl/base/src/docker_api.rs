@@ -98,12 +98,7 @@ impl DockerApi {
     async fn exchange(&self, request: Request<Body>) -> Outcome<Response<Incoming>> {
         let stream = self.dial().await?;
         let broken = |e: hyper::Error| {
-            let hint = if self.dockerd.is_some() {
-                ""
-            } else {
-                ". Older daemons only serve it on their --docker-socket"
-            };
-            Failure::Refused(format!("use Docker's API at {}: {}{hint}", self.target.url, chain(&e)))
+            Failure::Refused(format!("use Docker's API at {}: {}", self.target.url, chain(&e)))
         };
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         // The task ends with the connection, whose errors the request returns.

@@ -13,7 +13,6 @@ use swarm_sys::error::chain;
 use swarm_types::cluster::admin_certificate::Validity;
 use swarm_types::rights::Rights;
 use swarm_types::time::Timestamp;
-use tonic::Code;
 
 use crate::client::Client;
 use crate::endpoint::{self, Target};
@@ -55,11 +54,7 @@ async fn request(target: &Target, csr: Vec<u8>) -> Result<IssueAdminCertificateR
     let client = Client::open(target).await.map_err(|e| e.to_string())?;
     let request = RenewAdminCertificateRequest { csr: csr.into() };
     let answer = client.control().renew_admin_certificate(request).await;
-    answer.map(tonic::Response::into_inner).map_err(|refused| match refused.code() {
-        // Managers of former releases refuse calls that they do not have.
-        Code::PermissionDenied | Code::Unimplemented => "the managers run an older release".into(),
-        _ => refused.message().to_owned(),
-    })
+    answer.map(tonic::Response::into_inner).map_err(|refused| refused.message().to_owned())
 }
 
 /// Returns the complete credentials for a key, from the managers' answer.

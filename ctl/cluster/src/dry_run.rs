@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 pub use change::{name_versions, print_fields};
 
 use swarm_ctl_base::client::Client;
-use swarm_ctl_base::error::{Failure, Outcome};
+use swarm_ctl_base::error::Outcome;
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::difference::Values;
 use swarm_ctl_base::output::listing::{Format, Listing};
@@ -58,7 +58,7 @@ pub(crate) fn of_request(request: ApplyRequest) -> Command {
 
 /// Prints the changed fields, the warnings and the steps of the commands. Fails if the real ones would be refused.
 pub async fn run(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
-    let mut response = request(client, commands, true).await.map_err(failure)?;
+    let mut response = request(client, commands, true).await?;
     Box::pin(change::print(client, std::mem::take(&mut response.changes), format.values())).await?;
     output::warnings(&response.warnings);
     print(&response, format)
@@ -70,12 +70,12 @@ pub(crate) async fn run_without_changes(
     commands: Vec<Command>,
     format: &StepFormat,
 ) -> Outcome {
-    let response = request(client, commands, false).await.map_err(failure)?;
+    let response = request(client, commands, false).await?;
     output::warnings(&response.warnings);
     print(&response, format)
 }
 
-/// Prints the steps after the output of a command whose `--dry-run` also works with earlier releases.
+/// Prints the steps after the output of a command that has a `--dry-run` of its own.
 pub(crate) async fn append(client: &Client, commands: Vec<Command>, format: &StepFormat) -> Outcome {
     match request(client, commands, false).await {
         Ok(response) => {
@@ -85,7 +85,7 @@ pub(crate) async fn append(client: &Client, commands: Vec<Command>, format: &Ste
             print(&response, format)
         }
         // A script would take an empty output for a change without steps.
-        Err(status) if format.is_given() => Err(failure(status)),
+        Err(status) if format.is_given() => Err(status.into()),
         Err(status) => without_steps(status),
     }
 }
@@ -105,21 +105,11 @@ pub async fn note(client: &Client, commands: Vec<Command>) -> Outcome {
 /// Prints why there are no steps, unless the error is one of the real command.
 fn without_steps(status: Status) -> Outcome {
     let why = match status.code() {
-        _ if is_unsupported(&status) => unsupported(&status),
-        Code::ResourceExhausted | Code::Internal => status.message().to_owned(),
+        Code::PermissionDenied | Code::ResourceExhausted | Code::Internal => status.message().to_owned(),
         _ => return Err(status.into()),
     };
     output::note(&format!("Note: tasks are not shown: {why}"));
     Ok(())
-}
-
-fn failure(status: Status) -> Failure {
-    match is_unsupported(&status) {
-        true => {
-            Failure::Refused(format!("dry run failed, and nothing was changed: {}", unsupported(&status)))
-        }
-        false => status.into(),
-    }
 }
 
 async fn request(
@@ -130,22 +120,6 @@ async fn request(
     let commands = commands.into_iter().map(|command| DryRunCommand { command: Some(command) }).collect();
     let mut control = client.control();
     Ok(Box::pin(control.dry_run(DryRunRequest { commands, with_changes })).await?.into_inner())
-}
-
-/// True for the answers of a manager that does not have the call, or does not allow it for this user.
-fn is_unsupported(status: &Status) -> bool {
-    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
-}
-
-fn unsupported(status: &Status) -> String {
-    let why = if status.message().is_empty() { status.code().description() } else { status.message() };
-    let needs = match status.code() {
-        Code::PermissionDenied => {
-            "permission for the real command; older managers also refuse a certificate that is limited to stacks"
-        }
-        _ => "managers on this release (`swarmctl node ls`)",
-    };
-    format!("the daemon rejected the request ({why}): a dry run of tasks requires {needs}")
 }
 
 fn print(response: &DryRunResponse, format: &StepFormat) -> Outcome {
@@ -194,12 +168,5 @@ mod tests {
         };
         assert_eq!(without_steps(true, "text"), "No task would start or stop.\n");
         assert_eq!([without_steps(false, "text"), without_steps(true, "json")], ["", ""]);
-    }
-
-    #[test]
-    fn a_missing_permission_is_not_blamed_on_the_release() {
-        let blames_release = |status| unsupported(&status).contains("managers on this release");
-        assert!(!blames_release(tonic::Status::permission_denied("limited to stack shop")));
-        assert!(blames_release(tonic::Status::unimplemented("")));
     }
 }

@@ -298,7 +298,7 @@ configs: {page: {file: ./page.html}}
         }
     }
 
-    /// The expected hash is that of `compose config --hash web` in release ff0f340.
+    /// Existing containers have this hash, and another one would recreate them.
     #[test]
     fn an_upgrade_replaces_no_container() {
         let text = "

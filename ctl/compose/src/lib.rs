@@ -18,7 +18,6 @@ mod exec;
 mod follow;
 mod follower;
 mod image;
-mod kept_values;
 mod label;
 mod limit;
 mod logs;
@@ -42,7 +41,6 @@ use swarm_ctl_base::docker_api::DockerApi;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::listing::Format;
-use swarm_ctl_base::stack_source::Machine;
 use swarm_ctl_base::{arguments, docker_name, output};
 use swarm_ctl_docker::plugin;
 
@@ -229,12 +227,8 @@ pub async fn run(args: plugin::Args, globals: &Globals) -> Outcome {
                 // Also those that are not chosen.
                 files.profile = vec!["*".to_owned()];
             }
-            let machine = Machine::default();
-            let mut project = files.project_on(command.services(), &machine)?;
+            let project = files.project(command.services())?;
             let node = node(&project.name);
-            if command.creates_containers() {
-                project = Box::pin(kept_values::apply(project, &machine, &node)).await?;
-            }
             Box::pin(with_files(command, &project, &node)).await
         }
         command => {
@@ -294,11 +288,6 @@ impl ComposeCommand {
                 | ComposeCommand::Up(_)
                 | ComposeCommand::Watch(_)
         )
-    }
-
-    fn creates_containers(&self) -> bool {
-        use ComposeCommand::{Create, Run, Scale, Up, Watch};
-        matches!(self, Create(_) | Run(_) | Scale(_) | Up(_) | Watch(_))
     }
 
     /// Returns the services that the command names.

@@ -7,7 +7,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::stack_source::Machine;
 use swarm_stack::model::{self, Service};
-use swarm_stack::{Choice, Corrections, Kept, Loaded, Message, Source, Unresolved, Written};
+use swarm_stack::{Choice, Loaded, Message, Source, Unresolved, Written};
 
 use super::order::{self, Needs};
 use super::plan::Found;
@@ -60,19 +60,14 @@ pub(crate) struct Project {
     pub(crate) left_out: BTreeSet<String>,
     /// True if `config` shows objects that no service uses.
     pub(crate) has_unused: bool,
-    choice: Choice,
     loaded: Loaded,
 }
 
 impl FileFlags {
     /// Reads the project. `services`: those that the command names, whose profiles are chosen too.
     pub(crate) fn project(&self, services: &[String]) -> Outcome<Project> {
-        self.project_on(services, &Machine::default())
-    }
-
-    /// Does the same as [`FileFlags::project`] with a source that can read the files again.
-    pub(crate) fn project_on(&self, services: &[String], machine: &Machine) -> Outcome<Project> {
-        let mut project = Project::read(self.choice(services, machine)?, machine)?;
+        let machine = Machine::default();
+        let mut project = Project::read(&self.choice(services, &machine)?, &machine)?;
         project.has_unused = self.all_resources;
         Ok(project)
     }
@@ -197,26 +192,9 @@ fn project_name(name: &str, is_given: bool) -> Result<String, String> {
 
 impl Project {
     /// Reads the files of a choice that has a folder. Prints warnings and errors.
-    fn read(choice: Choice, source: &dyn Source) -> Outcome<Project> {
-        let loaded = swarm_stack::load(&choice, source);
+    fn read(choice: &Choice, source: &dyn Source) -> Outcome<Project> {
+        let mut loaded = swarm_stack::load(choice, source);
         warn(&loaded.warnings);
-        warn(&loaded.corrections.warnings());
-        Project::new(choice, loaded, source)
-    }
-
-    /// Reads the files again, with the values of 0.5.0 for these texts; none if the project is not valid with them.
-    pub(crate) fn with_kept(&self, kept: &Kept, source: &dyn Source) -> Option<Project> {
-        let choice = Choice { kept: kept.clone(), ..self.choice.clone() };
-        let loaded = swarm_stack::load(&choice, source);
-        loaded.project.as_ref()?;
-        Project::new(choice, loaded, source).ok()
-    }
-
-    pub(crate) fn corrections(&self) -> &Corrections {
-        &self.loaded.corrections
-    }
-
-    fn new(choice: Choice, mut loaded: Loaded, source: &dyn Source) -> Outcome<Project> {
         let Some(model) = loaded.project.take() else {
             return Err(invalid(&loaded.errors));
         };
@@ -228,7 +206,7 @@ impl Project {
         };
         let (files, left_out) = (choice.files.iter().map(absolute).collect(), loaded.left_out.clone());
         let folder = choice.folder.clone().unwrap_or_default();
-        Ok(Project { name, folder, files, model, left_out, has_unused: false, choice, loaded })
+        Ok(Project { name, folder, files, model, left_out, has_unused: false, loaded })
     }
 
     /// Reads a project from a text.
@@ -254,7 +232,7 @@ impl Project {
         }
         let files = vec!["compose.yaml".to_owned()];
         let choice = Choice { files, folder: Some("/srv/shop".into()), is_local: true, ..Choice::default() };
-        Project::read(choice, &Text(text)).unwrap()
+        Project::read(&choice, &Text(text)).unwrap()
     }
 
     /// Returns the image of a service. One without `image` gets a name when it is built.

@@ -1,7 +1,7 @@
 //! Operations on containers and images that the cluster's commands, Docker's and those of Compose share: a file for each
 //! verb, `build`, and the rows of their lists.
 //!
-//! Tasks are reached by `NodeApi`, which all released daemons serve on every address; containers of the called node by
+//! Tasks are reached by `NodeApi`, which daemons serve on every address; containers of the called node by
 //! Docker's API. A verb takes either as a `subject::Subject`, and differs between the two only in its requests.
 #![allow(rustdoc::broken_intra_doc_links)] // help texts are documentation too, with brackets that are no links
 

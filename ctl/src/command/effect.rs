@@ -245,7 +245,7 @@ fn each_flag_has_its_effect() {
         return run_rows(Path::new(&folder));
     }
     let folder = tempfile::tempdir().unwrap();
-    let recorded = "../tests/releases/207b6d1/recorded.tar.gz";
+    let recorded = "../tests/releases/0.6.0/recorded.tar.gz";
     let unpacked =
         Command::new("tar").args(["-xzf", recorded, "-C"]).arg(folder.path()).arg("./answers").status();
     assert!(unpacked.unwrap().success());

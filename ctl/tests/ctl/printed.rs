@@ -1,4 +1,4 @@
-//! Tests that swarmctl prints the same text as an earlier release for the recorded answers of that release's manager,
+//! Tests that swarmctl prints the same text as the previous release for the recorded answers of that release's manager,
 //! because scripts parse it.
 
 use std::convert::Infallible;
@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use serde_json::Value;
+use swarm_types::version::Version;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -165,32 +166,26 @@ fn differences(release: &Path, recorded: &Path, socket: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn what_releases_printed_is_printed() {
-    let releases =
-        std::fs::read_dir(RELEASES).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
-    for release in releases {
-        let dir = tempfile::tempdir().unwrap();
-        let mut tar = Command::new("tar");
-        tar.arg("-xzf")
-            .arg(release.join("recorded.tar.gz"))
-            .arg("-C")
-            .arg(dir.path())
-            .args(["./answers", "./config"]);
-        assert!(tar.status().unwrap().success());
-        let answers = dir.path().join("answers");
-        let socket = dir.path().join("socket");
-        let server =
-            Server::builder()
-                .add_service(Manager::<true>(answers.clone()))
-                .add_service(Manager::<false>(answers));
-        let mut tasks = JoinSet::new();
-        tasks
-            .spawn(server.serve_with_incoming(UnixListenerStream::new(UnixListener::bind(&socket).unwrap())));
-        let recorded = dir.path().to_owned();
-        let found =
-            tokio::task::spawn_blocking(move || differences(&release, &recorded, &socket)).await.unwrap();
-        assert!(found.is_empty(), "{}", found.join("\n"));
-    }
+async fn what_the_previous_release_printed_is_printed() {
+    let release = Path::new(RELEASES).join(Version::PREVIOUS.to_string());
+    let dir = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf")
+        .arg(release.join("recorded.tar.gz"))
+        .arg("-C")
+        .arg(dir.path())
+        .args(["./answers", "./config"]);
+    assert!(tar.status().unwrap().success());
+    let answers = dir.path().join("answers");
+    let socket = dir.path().join("socket");
+    let server = Server::builder()
+        .add_service(Manager::<true>(answers.clone()))
+        .add_service(Manager::<false>(answers));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(server.serve_with_incoming(UnixListenerStream::new(UnixListener::bind(&socket).unwrap())));
+    let recorded = dir.path().to_owned();
+    let found = tokio::task::spawn_blocking(move || differences(&release, &recorded, &socket)).await.unwrap();
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 #[test]

@@ -115,8 +115,6 @@ pub(crate) fn start_daemon(
     let pid_file = dir.join("daemon.pid");
     command.arg(cgroup::make(&record.name, &host.name)?).arg(idle.to_string()).arg(&pid_file);
     command.arg(&record.swarmd).args(daemon_arguments(record, place, host)).args(&record.daemon_args);
-    // An environment variable instead of a flag, because daemons of earlier releases, which lack the flag, are started
-    // here too.
     command.env("SWARMD_DOCKER_SOCKET", place.docker_socket(&host.name));
     // If the disk is shared with the rest of this machine, its use must not make the daemon remove images.
     let device = |path: &Path| path.metadata().ok().map(|about| about.dev());

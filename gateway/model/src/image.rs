@@ -15,7 +15,7 @@ pub struct Known<'a> {
     pub size: u64,
     /// The image's configuration: JSON, as written by its builder.
     pub config: &'a [u8],
-    /// Time of the last pull, load, build or push; zero from nodes of older versions.
+    /// Time of the last pull, load, build or push.
     pub pulled: Timestamp,
 }
 

@@ -18,7 +18,7 @@ use super::sent;
 use super::transfer::body;
 use crate::call::Call;
 use crate::daemon::Daemon;
-use crate::problem::{Outcome, Problem};
+use crate::problem::Outcome;
 use crate::reply::{self, Broken, Reply};
 
 /// Returns the file or directory as a tar archive, and its metadata in a header. Answers `HEAD` with the header only.
@@ -75,12 +75,7 @@ pub(crate) async fn export(daemon: &Daemon, id: &str) -> Outcome<Reply> {
         without_mounts: true,
         ..v1::ReadFilesRequest::default()
     };
-    let (info, archive) = files(daemon, &found, request).await?;
-    if !info.without_mounts {
-        return Err(Problem::unsupported(format!(
-            "export {id}: its node runs an older version of swarmd: upgrade the node"
-        )));
-    }
+    let (_, archive) = files(daemon, &found, request).await?;
     Ok(reply::stream("application/octet-stream", archive))
 }
 

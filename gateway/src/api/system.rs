@@ -64,7 +64,7 @@ pub(crate) async fn info(daemon: &Daemon) -> Outcome<Reply> {
     let images = own_images(daemon).await?.len();
     let mut swarm = json!({
         "NodeID": info.node_id, "NodeAddr": info.node_addr, "LocalNodeState": info.state,
-        "ControlAvailable": info.is_manager && !info.was_removed(), "Error": info.error,
+        "ControlAvailable": info.is_manager && !info.is_removed, "Error": info.error,
         "RemoteManagers": remote_managers(&info),
     });
     if info.is_manager {

@@ -185,7 +185,7 @@ pub(crate) fn everywhere<T: Send + 'static>(
 }
 
 /// Waits until a disconnected node is back.
-async fn again(shared: &Arc<Shared>, node: NodeId) -> Option<Box<dyn NodeClient>> {
+async fn again(shared: &Arc<Shared>, node: NodeId) -> Option<NodeClient> {
     let until = Instant::now() + RETURN;
     while Instant::now() < until {
         tokio::time::sleep(PAUSE).await;

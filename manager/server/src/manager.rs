@@ -42,7 +42,6 @@ use crate::node::calls::NodeProxy;
 use crate::node::commands::CommandHub;
 use crate::node::dispatcher::DispatcherApi;
 use crate::node::network_problems::NetworkProblems;
-use crate::node::released::SentImages;
 use crate::node::sessions::Sessions;
 use crate::node::transient_status::TransientStatus;
 use crate::raft::api::RaftApi;
@@ -167,7 +166,6 @@ impl Manager {
             dry_runs: Arc::new(Semaphore::new(1)),
             reason_threads: Arc::new(Semaphore::new(2)),
             calming_alerts: Mutex::default(),
-            sent_images: SentImages::default(),
             leader: line,
             leases: TermLeases::default(),
             ports_in_use: PortsInUse::default(),

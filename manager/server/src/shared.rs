@@ -37,7 +37,6 @@ use crate::monitoring::task_access::PortsInUse;
 use crate::node::calls::NodeCalls;
 use crate::node::commands::CommandHub;
 use crate::node::network_problems::NetworkProblems;
-use crate::node::released::SentImages;
 use crate::node::sessions::Sessions;
 use crate::node::transient_status::TransientStatus;
 use crate::raft::state::{ClusterState, Rejected, Verdict};
@@ -73,7 +72,6 @@ pub(crate) struct Shared {
     pub(crate) reason_threads: Arc<Semaphore>,
     /// Alerts whose condition was not met when this leader last looked.
     pub(crate) calming_alerts: Mutex<BTreeSet<AlertKey>>,
-    pub(crate) sent_images: SentImages,
     pub(crate) passing: TransientStatus,
     pub(crate) network_problems: NetworkProblems,
     pub(crate) leader: LeaderLine,

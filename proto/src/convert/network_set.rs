@@ -346,13 +346,10 @@ impl From<&NetworkProblem> for v1::NetworkProblem {
 
 impl From<v1::NetworkProblem> for NetworkProblem {
     fn from(p: v1::NetworkProblem) -> Self {
-        let target = match p.target {
-            Some(v1::ClosedTarget { task, open_port }) => Some(ClosedTarget {
-                task,
-                open_port: u16::try_from(open_port).ok().filter(|port| *port != 0),
-            }),
-            None => crate::released_text::closed_target(&p.text),
-        };
+        let target = p.target.map(|v1::ClosedTarget { task, open_port }| ClosedTarget {
+            task,
+            open_port: u16::try_from(open_port).ok().filter(|port| *port != 0),
+        });
         NetworkProblem { subject: p.subject, text: p.text, target }
     }
 }

@@ -10,8 +10,9 @@ use swarm_types::version::Version;
 
 use super::network::{addrs, short, texts};
 use super::standalone::{from_places, places};
+use super::stored_reason;
 use super::{Malformed, id, nested, required};
-use crate::{released_text, v1};
+use crate::v1;
 use v1::node_status::{Reason, State};
 
 impl From<Role> for v1::Role {
@@ -180,7 +181,7 @@ impl From<NodeReason> for Reason {
 
 fn reason(s: &v1::NodeStatus) -> NodeReason {
     match Reason::try_from(s.reason) {
-        Ok(Reason::NotSent) => released_text::node(&s.message),
+        Ok(Reason::NotSent) => stored_reason::node(&s.message),
         Ok(Reason::Left) => NodeReason::Left,
         Ok(Reason::DaemonSilent) => NodeReason::DaemonSilent,
         // A newer version may send reasons that this one does not have.

@@ -18,9 +18,10 @@ use swarm_types::task::{Attempt, ContainerStatus, Task, TaskSpec, TaskStatus};
 use swarm_types::time::Timestamp;
 
 use super::network::ports;
+use super::stored_reason;
 use super::task_origin::{origin_in, origin_out};
 use super::{Malformed, id, nested, required};
-use crate::{released_text, v1};
+use crate::v1;
 use v1::task_status::Reason;
 
 impl From<&TaskSpec> for v1::TaskSpec {
@@ -322,7 +323,7 @@ impl v1::TaskStatus {
     /// Returns the reason on which programs act.
     pub fn task_reason(&self) -> TaskReason {
         match Reason::try_from(self.reason) {
-            Ok(Reason::NotSent) => released_text::task(&self.err),
+            Ok(Reason::NotSent) => stored_reason::task(&self.err),
             Ok(Reason::NoBindSource) => TaskReason::NoBindSource,
             Ok(Reason::NodeDown) => TaskReason::NodeDown,
             Ok(Reason::ExitCode) => TaskReason::ExitCode,

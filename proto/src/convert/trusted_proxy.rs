@@ -1,4 +1,4 @@
-//! Balancers in front of the cluster. Released versions read a list of subnets, so what each one sends is in a map beside it.
+//! Balancers in front of the cluster. They are stored as a list of subnets, with what each one sends in a map beside it.
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,6 @@ impl From<&BackupPolicy> for v1::VolumeBackupPolicy {
             extended_schedule: String::new(),
             keep: p.keep.to_string(),
             method: match &p.method {
-                // Released versions read it as `freeze`.
                 BackupMethod::Labelled => String::new(),
                 method => method.as_str().to_owned(),
             },

@@ -5943,7 +5943,7 @@ pub mod local_node_server {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAlertsRequest {
-    /// Omits the alerts that repeat a verdict of ListVerdicts. Managers before 0.5.0 ignore it.
+    /// Omits the alerts that repeat a verdict of ListVerdicts.
     #[prost(bool, tag = "1090")]
     pub without_verdicts: bool,
 }
@@ -6076,8 +6076,7 @@ pub struct IssueAdminCertificateRequest {
     /// Marks the certificate as one for Docker clients, which do not renew it.
     #[prost(bool, tag = "140")]
     pub for_docker: bool,
-    /// Permissions, such as `operator,no-exec,stack=shop`. If empty, the user is an admin. Managers before 0.2.0 ignore it,
-    /// so check the issued certificate.
+    /// Permissions, such as `operator,no-exec,stack=shop`. If empty, the user is an admin.
     #[prost(string, tag = "190")]
     pub rights: ::prost::alloc::string::String,
     /// Gives an operator of the whole cluster access to hosts. Otherwise the certificate has the limit `no-host`, unless this name
@@ -6408,8 +6407,7 @@ pub struct Rollout {
     /// Description of the failure for users.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
-    /// With PAUSED: a pre-deploy step or its `on_rollback` command has failed. It is a flag because released clients would
-    /// not recognize a new state as a failure.
+    /// With PAUSED: a pre-deploy step or its `on_rollback` command has failed.
     #[prost(bool, tag = "215")]
     pub is_of_step: bool,
     /// With PAUSED: the change is waiting for another service that cannot become ready.
@@ -6556,7 +6554,7 @@ pub struct UpdateServiceRequest {
     #[prost(bool, tag = "4")]
     pub rollback: bool,
     /// With `rollback`: the `ServiceVersion.number` to return to instead. Later scaling and secret rotations are preserved.
-    /// Only Apply accepts it, and managers before 0.5.0 ignore it.
+    /// Only Apply accepts it.
     #[prost(uint64, tag = "1050")]
     pub rollback_to: u64,
 }
@@ -7201,8 +7199,7 @@ pub struct RestoreVolumeRequest {
     /// managers without this field restore nothing.
     #[prost(message, repeated, tag = "600")]
     pub volumes: ::prost::alloc::vec::Vec<RestoreSource>,
-    /// Also restores the other volumes of the same services that were backed up together with these. Managers before 0.5.0
-    /// instead reject a request that omits such a volume of a running task.
+    /// Also restores the other volumes of the same services that were backed up together with these.
     #[prost(bool, tag = "1090")]
     pub together: bool,
 }
@@ -7312,7 +7309,7 @@ pub struct DryRunResponse {
     /// Decisions that are not steps, such as the backup selected for a restore.
     #[prost(string, repeated, tag = "4")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Set if the request has `with_changes`. Managers before 0.5.0 send none.
+    /// Set if the request has `with_changes`.
     #[prost(message, repeated, tag = "1090")]
     pub changes: ::prost::alloc::vec::Vec<ServiceChange>,
 }
@@ -7659,7 +7656,7 @@ pub struct Remedy {
     /// Expected result of the steps.
     #[prost(string, tag = "2")]
     pub effect: ::prost::alloc::string::String,
-    /// Machine-readable form of each step. Managers before 0.5.0 send none.
+    /// Machine-readable form of each step.
     #[prost(message, repeated, tag = "1090")]
     pub commands: ::prost::alloc::vec::Vec<RemedyCommand>,
 }
@@ -7903,7 +7900,7 @@ pub struct LogsRequest {
     /// Returns only lines that contain this text. Old nodes send all lines.
     #[prost(string, tag = "50")]
     pub grep: ::prost::alloc::string::String,
-    /// Like `grep`, but case-insensitive. Managers and nodes before 0.5.0 ignore it.
+    /// Like `grep`, but case-insensitive.
     #[prost(string, tag = "1110")]
     pub grep_any_case: ::prost::alloc::string::String,
 }
@@ -15525,7 +15522,7 @@ pub struct ListOwnVolumesResponse {
     /// Free space on the disk with the volumes. 0 if unknown.
     #[prost(uint64, tag = "310")]
     pub free_bytes: u64,
-    /// True if a move keeps the data that it replaces on this node. Nodes up to 0.3.0 delete it.
+    /// Always true. A leader of 0.6.0 requires it.
     #[prost(bool, tag = "311")]
     pub keeps_replaced_data: bool,
 }
@@ -15575,11 +15572,10 @@ pub struct OwnVolume {
     /// The subset of `containers` that cannot write to it.
     #[prost(string, repeated, tag = "232")]
     pub read_only_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Time at which the node deletes it, because its data was replaced. 0 if it is kept, and from nodes up to 0.3.0.
+    /// Time at which the node deletes it, because its data was replaced. 0 if it is kept.
     #[prost(uint64, tag = "233")]
     pub kept_until_ms: u64,
-    /// `Volume.generation` of the cluster's volume that the data belongs to, or 0 if there is none. Absent from nodes up to
-    /// 0.4.0.
+    /// `Volume.generation` of the cluster's volume that the data belongs to, or 0 if there is none.
     #[prost(uint64, optional, tag = "1040")]
     pub generation: ::core::option::Option<u64>,
 }
@@ -15765,7 +15761,7 @@ pub struct VolumeStart {
     /// Disk usage of its files, or 0 if unknown. A node with less free space rejects the copy immediately.
     #[prost(uint64, tag = "4")]
     pub size_bytes: u64,
-    /// True if the volume is empty. Nodes up to 0.3.0 populate it from an image only in that case.
+    /// True if the volume is empty.
     #[prost(bool, tag = "5")]
     pub is_new: bool,
     /// As in OwnVolume.
@@ -22322,8 +22318,7 @@ pub struct ServeBytes {
 pub struct SessionRequest {
     #[prost(message, optional, tag = "1")]
     pub description: ::core::option::Option<NodeDescription>,
-    /// The node answers every call of `NodeApi` that this version of the file has, and names the command in the metadata
-    /// `swarm-command` of `Serve`. False: releases 80a0fc7 and 207b6d1, which have commands for some of the calls.
+    /// Always true. A leader of 0.6.0 requires it.
     #[prost(bool, tag = "2")]
     pub answers_calls: bool,
     /// Random id of this run of the agent. While another instance of the node responds, the call fails with ALREADY_EXISTS.
@@ -22759,36 +22754,23 @@ pub struct GoodbyeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GoodbyeResponse {}
-/// All commands except `open_calls` and `cancel` are for released versions: new calls to nodes belong into `NodeApi`.
+/// Calls to nodes belong into `NodeApi`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Command {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    #[prost(oneof = "command::Command", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "command::Command", tags = "3, 10")]
     pub command: ::core::option::Option<command::Command>,
 }
 /// Nested message and enum types in `Command`.
 pub mod command {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Command {
-        #[prost(message, tag = "2")]
-        StreamLogs(super::StreamLogs),
         /// Stop the command with this id.
         #[prost(string, tag = "3")]
         Cancel(::prost::alloc::string::String),
-        #[prost(message, tag = "4")]
-        LoadImage(super::LoadImage),
-        #[prost(message, tag = "5")]
-        PullImage(super::PullImage),
-        #[prost(message, tag = "6")]
-        ListImages(super::ListNodeImages),
-        #[prost(message, tag = "7")]
-        RemoveImage(super::RemoveNodeImage),
-        #[prost(message, tag = "8")]
-        CheckNetworks(super::CheckNodeNetworks),
-        #[prost(message, tag = "9")]
-        SendImage(super::SendImage),
-        /// Open a connection for calls to this node (`Serve`), and keep it until this is cancelled.
+        /// Open a connection for calls to this node (`Serve`, with the id in the metadata `swarm-command`), and keep it until this
+        /// is cancelled.
         #[prost(message, tag = "10")]
         OpenCalls(super::OpenCalls),
     }
@@ -22796,103 +22778,16 @@ pub mod command {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenCalls {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StreamLogs {
-    #[prost(string, repeated, tag = "1")]
-    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "2")]
-    pub options: ::core::option::Option<LogOptions>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadImage {
-    #[prost(string, tag = "1")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PullImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub auth: ::core::option::Option<RegistryAuth>,
-    /// Fetch nothing: is it here, or known to its registry?
-    #[prost(bool, tag = "3")]
-    pub only_look: bool,
-}
-/// Another node needs it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListNodeImages {}
-/// Compare wanted and actual; the network with this id, or all.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckNodeNetworks {
-    #[prost(string, tag = "1")]
-    pub network_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveNodeImage {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PublishLogsRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub command_id: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "3")]
-    pub lines: ::prost::alloc::vec::Vec<LogLine>,
-    /// All lines of this node have been sent.
-    #[prost(bool, tag = "4")]
-    pub end: bool,
-    /// What could not be read.
-    #[prost(string, repeated, tag = "5")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PublishLogsResponse {}
-#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportCommandRequest {
     #[prost(string, tag = "1")]
     pub session_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub command_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(bool, tag = "4")]
-    pub done: bool,
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
-    /// Names loaded, pulled or removed.
-    #[prost(string, repeated, tag = "6")]
-    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Answer of `ListNodeImages`.
-    #[prost(message, repeated, tag = "7")]
-    pub images: ::prost::alloc::vec::Vec<ImageInfo>,
-    /// Answer of `CheckNodeNetworks`.
-    #[prost(message, repeated, tag = "8")]
-    pub differences: ::prost::alloc::vec::Vec<NetworkDifference>,
-    #[prost(message, repeated, tag = "9")]
-    pub problems: ::prost::alloc::vec::Vec<NetworkProblem>,
-    /// Of `PullImage` that only looks: the machines that the image is for.
-    #[prost(message, repeated, tag = "10")]
-    pub platforms: ::prost::alloc::vec::Vec<Platform>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportCommandResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchArchiveRequest {
-    #[prost(string, tag = "1")]
-    pub session_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub transfer_id: ::prost::alloc::string::String,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArchiveChunk {
     #[prost(bytes = "bytes", tag = "1")]
@@ -23092,18 +22987,6 @@ pub struct ListServiceImagesResponse {
     #[prost(string, repeated, tag = "1")]
     pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendArchiveRequest {
-    #[prost(string, tag = "1")]
-    pub transfer_id: ::prost::alloc::string::String,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub data: ::prost::bytes::Bytes,
-    /// Nothing is missing. An archive that ends without it is not whole.
-    #[prost(bool, tag = "3")]
-    pub end: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SendArchiveResponse {}
 /// Generated client implementations.
 pub mod dispatcher_client {
     #![allow(
@@ -23345,34 +23228,7 @@ pub mod dispatcher_client {
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "Goodbye"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
-        pub async fn publish_logs(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::PublishLogsRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/PublishLogs",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "PublishLogs"));
-            self.inner.client_streaming(req, path, codec).await
-        }
-        /// How commands are getting on: any number of messages a command, the last with `done`.
+        /// A command has ended.
         pub async fn report_command(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportCommandRequest>,
@@ -23396,31 +23252,6 @@ pub mod dispatcher_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ReportCommand"));
             self.inner.unary(req, path, codec).await
-        }
-        /// The bytes of an archive that a `LoadImage` command names.
-        pub async fn fetch_archive(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ArchiveChunk>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/FetchArchive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FetchArchive"));
-            self.inner.server_streaming(req, path, codec).await
         }
         /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
         pub async fn find_image_source(
@@ -23447,8 +23278,7 @@ pub mod dispatcher_client {
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "FindImageSource"));
             self.inner.unary(req, path, codec).await
         }
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
-        /// nodes, and for nodes that do not reach each other.
+        /// An image for a task of this node, as an archive from another node that has it. For nodes that do not reach each other.
         pub async fn fetch_image(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchImageRequest>,
@@ -23548,33 +23378,6 @@ pub mod dispatcher_client {
                 .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ListServiceImages"));
             self.inner.unary(req, path, codec).await
         }
-        /// The archive that a `SendImage` command asked for.
-        pub async fn send_archive(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::SendArchiveRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<super::SendArchiveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/swarm.v1.Dispatcher/SendArchive",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "SendArchive"));
-            self.inner.client_streaming(req, path, codec).await
-        }
         /// An HTTP/2 connection in which the agent is the server: it answers `NodeApi`. Managers dial no worker: they ask for it by an
         /// `OpenCalls` command.
         pub async fn serve(
@@ -23663,34 +23466,12 @@ pub mod dispatcher_server {
             &self,
             request: tonic::Request<super::GoodbyeRequest>,
         ) -> std::result::Result<tonic::Response<super::GoodbyeResponse>, tonic::Status>;
-        /// Lines that a `StreamLogs` command asked for. Dropped when the reader has gone.
-        async fn publish_logs(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::PublishLogsRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        >;
-        /// How commands are getting on: any number of messages a command, the last with `done`.
+        /// A command has ended.
         async fn report_command(
             &self,
             request: tonic::Request<super::ReportCommandRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportCommandResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the FetchArchive method.
-        type FetchArchiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ArchiveChunk, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// The bytes of an archive that a `LoadImage` command names.
-        async fn fetch_archive(
-            &self,
-            request: tonic::Request<super::FetchArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::FetchArchiveStream>,
             tonic::Status,
         >;
         /// Names the source of an image for a task of this node. The node calls it each second while it fetches the image.
@@ -23707,8 +23488,7 @@ pub mod dispatcher_server {
             >
             + std::marker::Send
             + 'static;
-        /// An image for a task of this node, from another node that has it: an archive as `FetchArchive` gives it. For released
-        /// nodes, and for nodes that do not reach each other.
+        /// An image for a task of this node, as an archive from another node that has it. For nodes that do not reach each other.
         async fn fetch_image(
             &self,
             request: tonic::Request<super::FetchImageRequest>,
@@ -23735,14 +23515,6 @@ pub mod dispatcher_server {
             request: tonic::Request<super::ListServiceImagesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListServiceImagesResponse>,
-            tonic::Status,
-        >;
-        /// The archive that a `SendImage` command asked for.
-        async fn send_archive(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::SendArchiveRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::SendArchiveResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Serve method.
@@ -24106,53 +23878,6 @@ pub mod dispatcher_server {
                     };
                     Box::pin(fut)
                 }
-                "/swarm.v1.Dispatcher/PublishLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct PublishLogsSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ClientStreamingService<super::PublishLogsRequest>
-                    for PublishLogsSvc<T> {
-                        type Response = super::PublishLogsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PublishLogsRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::publish_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PublishLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/swarm.v1.Dispatcher/ReportCommand" => {
                     #[allow(non_camel_case_types)]
                     struct ReportCommandSvc<T: Dispatcher>(pub Arc<T>);
@@ -24194,52 +23919,6 @@ pub mod dispatcher_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/FetchArchive" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchArchiveSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::FetchArchiveRequest>
-                    for FetchArchiveSvc<T> {
-                        type Response = super::ArchiveChunk;
-                        type ResponseStream = T::FetchArchiveStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchArchiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::fetch_archive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -24467,53 +24146,6 @@ pub mod dispatcher_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/swarm.v1.Dispatcher/SendArchive" => {
-                    #[allow(non_camel_case_types)]
-                    struct SendArchiveSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ClientStreamingService<super::SendArchiveRequest>
-                    for SendArchiveSvc<T> {
-                        type Response = super::SendArchiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::SendArchiveRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::send_archive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SendArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -25799,10 +25431,10 @@ pub struct StepRequest {
     /// Highest cluster version that the sender has.
     #[prost(uint32, tag = "420")]
     pub level: u32,
-    /// Absent: the sender has a leader, or runs release 0.2.0 or earlier.
+    /// Absent: the sender has a leader.
     #[prost(message, optional, tag = "630")]
     pub leaderless: ::core::option::Option<Leaderless>,
-    /// Median time of the sender's recent writes to its log. 0: there were too few, or it runs release 0.4.0 or earlier.
+    /// Median time of the sender's recent writes to its log. 0: there were too few.
     #[prost(uint64, tag = "1150")]
     pub log_sync_ms: u64,
 }
@@ -28139,7 +27771,7 @@ pub struct Transaction {
     /// Nothing is stored of these: they are events.
     #[prost(message, repeated, tag = "4")]
     pub accesses: ::prost::alloc::vec::Vec<TaskAccess>,
-    /// Missing in the cluster's own changes, and in those of released leaders.
+    /// Missing in the cluster's own changes, and in the oldest entries.
     #[prost(message, optional, tag = "195")]
     pub author: ::core::option::Option<Author>,
 }
@@ -28287,7 +27919,7 @@ pub struct SnapshotChunk {
     pub objects: ::prost::alloc::vec::Vec<Object>,
     #[prost(uint64, tag = "3")]
     pub newest_time_ms: u64,
-    /// In the last chunk; snapshots of released managers have none.
+    /// In the last chunk; the oldest snapshots have none.
     #[prost(message, optional, tag = "195")]
     pub audit: ::core::option::Option<AuditChunk>,
     /// In the last chunk: the cluster version. It is 0 in the oldest snapshots.

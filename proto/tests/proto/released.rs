@@ -8,6 +8,25 @@ use prost_types::{DescriptorProto, EnumDescriptorProto};
 /// Names and meanings on which the encoding depends: `Message.number`, `Enum.number`, `Service/Method`.
 type Schema = BTreeMap<String, String>;
 
+/// Beginnings of keys that may be missing: two nodes of the previous release do not use them with each other.
+const UNUSED: [&str; 15] = [
+    "Command.",
+    "ReportCommandRequest.",
+    "Dispatcher/PublishLogs",
+    "Dispatcher/FetchArchive",
+    "Dispatcher/SendArchive",
+    "PublishLogsRequest.",
+    "FetchArchiveRequest.",
+    "SendArchiveRequest.",
+    "StreamLogs.",
+    "LoadImage.",
+    "PullImage.",
+    "SendImage.",
+    "CheckNodeNetworks.",
+    "RemoveNodeImage.",
+    "ListNodeImages.",
+];
+
 fn schema(folder: &Path) -> Schema {
     let all = crate::stamps::compile(folder);
     let mut schema = Schema::new();
@@ -54,6 +73,7 @@ fn what_the_previous_release_says_means_the_same() {
     for (key, then) in then {
         match now.get(&key) {
             Some(now) if *now == then => {}
+            None if UNUSED.iter().any(|start| key.starts_with(&format!(".swarm.v1.{start}"))) => {}
             now => changed.push(format!("{key} was {then}, is {now:?}")),
         }
     }

@@ -169,13 +169,12 @@ impl Loader<'_> {
         context.is_local = self.is_local;
         let used = std::mem::take(&mut self.used_variables);
         let lookup = |name: &str| self.variable(scope, name);
-        let mut variables = Variables::new(&lookup, &self.corrections.kept);
+        let mut variables = Variables::new(&lookup);
         variables.used = used;
         variables.put(node, &mut context);
-        let Variables { unset, corrections, used, .. } = variables;
+        let Variables { unset, used, .. } = variables;
         self.used_variables = used;
         self.report = report;
-        self.corrections.found.extend(corrections.into_iter().map(|one| (one.at, one)));
         for (name, (at, subject)) in unset {
             self.note_unset(name, at, &subject);
         }

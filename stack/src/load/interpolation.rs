@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::correction::{Correction, Kept};
-use crate::interpolate::{
-    Expanded, Expansion, Lookup, Origin, expand, expand_as_released, has_single_dollar,
-};
+use crate::interpolate::{Expanded, Lookup, Origin, expand, has_single_dollar};
 use crate::message::Position;
 use crate::node::{Kind, Node};
 use crate::value::Context;
@@ -16,25 +13,16 @@ const MOST_ADDED: usize = 64 << 20;
 
 pub(super) struct Variables<'a> {
     lookup: Lookup<'a>,
-    kept: &'a Kept,
     /// Number of bytes added so far.
     added: usize,
     /// Variables that are not set, with the position of the first text and the subject of a message about it.
     pub(super) unset: BTreeMap<String, (Position, String)>,
-    pub(super) corrections: Vec<Correction>,
     pub(super) used: BTreeMap<String, Variable>,
 }
 
 impl<'a> Variables<'a> {
-    pub(super) fn new(lookup: Lookup<'a>, kept: &'a Kept) -> Self {
-        Variables {
-            lookup,
-            kept,
-            added: 0,
-            unset: BTreeMap::new(),
-            corrections: Vec::new(),
-            used: BTreeMap::new(),
-        }
+    pub(super) fn new(lookup: Lookup<'a>) -> Self {
+        Variables { lookup, added: 0, unset: BTreeMap::new(), used: BTreeMap::new() }
     }
 
     pub(super) fn put(&mut self, node: &mut Node, context: &mut Context<'_>) {
@@ -74,50 +62,23 @@ impl<'a> Variables<'a> {
 
     /// Returns the value of a text; none if it stays as it is.
     fn expand(
-        &mut self,
+        &self,
         text: &str,
         at: Position,
         context: &mut Context<'_>,
     ) -> Result<Option<Expanded>, Vec<String>> {
         let origin = if context.is_local { Origin::Local } else { Origin::Stack };
-        let corrected = expand(text, self.lookup, origin);
-        let released = expand_as_released(text, self.lookup, origin);
+        let expansion = expand(text, self.lookup, origin);
         if context.path.iter().any(|key| key.starts_with("x-")) {
-            let complete = |expansion: Expansion| expansion.ok().filter(|expanded| expanded.unset.is_empty());
-            return Ok(self.choose(text, at, complete(released), complete(corrected)));
+            return Ok(expansion.ok().filter(|expanded| expanded.unset.is_empty()));
         }
-        let corrected = Some(corrected?);
-        if origin == Origin::Stack && has_single_dollar(&released) {
+        let expanded = expansion?;
+        if origin == Origin::Stack && has_single_dollar(text, self.lookup) {
             context.warning(
                 at,
                 "a `$` that begins no variable is kept: write `$$`, as `docker stack deploy` requires",
             );
         }
-        Ok(match released {
-            Ok(released) => self.choose(text, at, Some(released), corrected),
-            Err(_) => corrected,
-        })
-    }
-
-    /// Notes a correction if the two values differ, and returns the one to use.
-    fn choose(
-        &mut self,
-        text: &str,
-        at: Position,
-        released: Option<Expanded>,
-        corrected: Option<Expanded>,
-    ) -> Option<Expanded> {
-        let [old, new] =
-            [&released, &corrected].map(|value| value.as_ref().map_or(text, |value| &value.text));
-        if old == new {
-            return corrected;
-        }
-        self.corrections.push(Correction {
-            at,
-            written: text.into(),
-            released: old.into(),
-            corrected: new.into(),
-        });
-        if self.kept.contains(text) { released } else { corrected }
+        Ok(Some(expanded))
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use super::{Loader, PROJECT_NAME};
-use crate::correction::Correction;
 use crate::decode::{LARGEST_FILE, decode};
 use crate::env_file::{Parsed, Problem, Surroundings, parse, parse_raw};
 use crate::message::Position;
@@ -62,9 +61,7 @@ impl Loader<'_> {
             let path = join(folder, name, None);
             let Some(text) = self.text(&path, is_given.then_some(*at)) else { continue };
             let project = |name: &str| self.variable(scope, name);
-            let kept = &self.corrections.kept;
-            let mut parsed =
-                parse(&text, &Surroundings { kept, skips_invalid_lines: true, ..Surroundings::of(&project) });
+            let mut parsed = parse(&text, &Surroundings::of(&project));
             // An invalid variable matters only if the stack uses it, and then it is reported as missing.
             parsed.warnings.append(&mut parsed.problems);
             let found = self.report_variables(parsed, &path, "");
@@ -120,8 +117,6 @@ impl Loader<'_> {
             project: &|name| self.variable(scope, name),
             environment: &|name| own.get(name)?.clone(),
             earlier: &|name| earlier.get(name)?.clone(),
-            kept: &self.corrections.kept,
-            skips_invalid_lines: false,
         };
         let parsed = (named.parse)(&text, &around);
         self.report_variables(parsed, path, &format!("service {}: ", named.service))
@@ -139,10 +134,6 @@ impl Loader<'_> {
         }
         for (line, name) in parsed.unset {
             self.note_unset(name, at(line), about);
-        }
-        for correction in parsed.corrections {
-            let at = at(correction.at.line);
-            self.corrections.found.insert(at, Correction { at, ..correction });
         }
         parsed.found
     }

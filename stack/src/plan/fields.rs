@@ -6,7 +6,6 @@ pub(crate) mod value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use swarm_types::data::{DataKind, DataSpec};
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::meta::Labels;
 use swarm_types::network::endpoint::{EndpointSpec, Port};
@@ -18,7 +17,6 @@ use swarm_types::task::policy::{FailureAction, RestartPolicy, UpdateOrder, Updat
 use swarm_types::task::resources::{Limits, Requirements, Resources};
 use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 
-use crate::correction::Settings;
 use crate::model;
 use crate::specs::{NAMESPACE_LABEL, REVISION_LABEL};
 use crate::value::scalar::{Ratio, Time};
@@ -43,24 +41,6 @@ impl Difference {
 /// Returns the differences between two specs of a service.
 pub fn differences(old: &ServiceSpec, new: &ServiceSpec, networks: &[Network]) -> Vec<Difference> {
     between(&service(old, networks), &service(new, networks))
-}
-
-/// Returns the settings of services, and the content of secrets and configs.
-pub fn settings<'a>(
-    services: impl IntoIterator<Item = &'a ServiceSpec>,
-    data: impl IntoIterator<Item = (DataKind, &'a DataSpec)>,
-) -> Settings {
-    let mut all = Settings::new();
-    for spec in services {
-        let Fields(fields) = service(spec, &[]);
-        let name = &spec.annotations.name;
-        all.extend(fields.into_iter().map(|(field, text)| (format!("service {name} {field}"), text)));
-    }
-    for (kind, spec) in data {
-        let content = String::from_utf8_lossy(&spec.content.0).into_owned();
-        all.insert(format!("{} {}", kind.as_str(), spec.annotations.name), content);
-    }
-    all
 }
 
 /// Formats differences as one line of text.

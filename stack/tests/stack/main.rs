@@ -3,7 +3,6 @@
 mod broken;
 mod export;
 mod isolated;
-mod kept;
 mod page;
 mod plan;
 mod ports;

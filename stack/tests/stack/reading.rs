@@ -379,3 +379,14 @@ fn env_files() {
     "#]]
     .assert_eq(&machine.yaml());
 }
+
+#[test]
+fn a_stack_keeps_a_single_dollar_with_a_warning() {
+    let machine = Machine::new("services: {a: {image: a, command: [sh, -c, 'echo $(seq 1 60)']}}");
+    assert!(machine.yaml().contains("echo $$(seq 1 60)"));
+    assert!(
+        machine.warnings().contains("service a: command: a `$` that begins no variable is kept"),
+        "{}",
+        machine.warnings()
+    );
+}

@@ -1,6 +1,6 @@
 //! Compares the values of generated texts and env files with those of `docker compose config` and `docker stack config`.
 //!
-//! `values/recorded.jsonl` has their results and those of 0.5.0. `cargo xtask prove values` runs the programs.
+//! `values/recorded.jsonl` has their results. `cargo xtask prove values` runs the programs.
 #![allow(clippy::unwrap_used)]
 
 mod record;
@@ -8,7 +8,7 @@ mod record;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_stack::{Choice, Kept, load, specs};
+use swarm_stack::{Choice, load, specs};
 
 use super::Machine;
 
@@ -23,7 +23,7 @@ const EXCEPTIONS: [&str; 4] = [
     "\"${S?${U-ü0}\" =}\" # c",
     "\"${U:-{$O }\"=\"\"",
     "\n:${U--a\"}a\\\\",
-    // We accept a default with a line break, as 0.5.0 does, and a word after the quote, as Compose does.
+    // We accept a default with a line break, and a word after the quote, as Compose does.
     "\"\n${S? }${E:-${F}b\n$S}${S}\"a",
 ];
 
@@ -53,11 +53,11 @@ impl Case {
         others.into_iter().chain([("compose.yaml", yaml)]).collect()
     }
 
-    fn read(&self, is_local: bool, kept: Kept) -> Reading {
+    fn read(&self, is_local: bool) -> Reading {
         let with_file = |machine: Machine, (name, text)| machine.file(&format!("/app/{name}"), text);
         let machine = self.files().into_iter().fold(Machine::default(), with_file);
         let machine = VARIABLES.iter().fold(machine, |machine, (name, value)| machine.variable(name, value));
-        let choice = Choice { files: vec!["compose.yaml".into()], is_local, kept, ..Choice::default() };
+        let choice = Choice { files: vec!["compose.yaml".into()], is_local, ..Choice::default() };
         let loaded = load(&choice, &machine);
         // As `stack config` does. It refuses invalid templates.
         if !is_local {
@@ -75,46 +75,32 @@ struct Recorded {
     case: Case,
     compose: Reading,
     docker_stack: Reading,
-    released_compose: Reading,
-    released_stack: Reading,
 }
 
 impl Recorded {
     /// Returns a line of the recording, in which `true` stands for the result of Compose.
     fn line(&self) -> String {
-        let others = [&self.docker_stack, &self.released_compose, &self.released_stack];
-        let others = others.map(|other| if *other == self.compose { json!(true) } else { json!(other) });
-        format!("{}\n", json!([self.case.place, self.case.text, self.compose, others]))
+        let of_stack = if self.docker_stack == self.compose { json!(true) } else { json!(self.docker_stack) };
+        format!("{}\n", json!([self.case.place, self.case.text, self.compose, of_stack]))
     }
 
     fn parse(line: &str) -> Recorded {
-        let (place, text, compose, others): (_, _, Reading, [Value; 3]) = serde_json::from_str(line).unwrap();
-        let reading =
-            |value: Value| if value == true { compose.clone() } else { value.as_str().map(Into::into) };
-        let [docker_stack, released_compose, released_stack] = others.map(reading);
-        Recorded { case: Case { place, text }, compose, docker_stack, released_compose, released_stack }
+        let (place, text, compose, of_stack): (_, _, Reading, Value) = serde_json::from_str(line).unwrap();
+        let docker_stack = if of_stack == true { compose.clone() } else { of_stack.as_str().map(Into::into) };
+        Recorded { case: Case { place, text }, compose, docker_stack }
     }
 
     /// Checks one of our two commands, and returns the rule that applies to it.
     fn check(&self, is_local: bool) -> Result<&'static str, String> {
-        let released = if is_local { &self.released_compose } else { &self.released_stack };
-        let (now, kept) = (self.case.read(is_local, Kept::None), self.case.read(is_local, Kept::All));
-        // `docker stack` does not read `.env`.
-        let is_dockers = !is_local && self.case.place != ".env" && *released == self.docker_stack;
-        let (rule, holds) = match (&self.compose, released) {
-            _ if self.compose == *released => ("was as in Compose", now == self.compose),
-            (Some(_), Some(_)) if is_dockers => ("stays as in `docker stack`", now == *released),
-            (Some(_), Some(_)) => ("has a corrected value", now == self.compose),
+        let ours = self.case.read(is_local);
+        let is_stack_file = !is_local && self.case.place == "yaml";
+        match (&self.compose, &ours) {
+            _ if ours == self.compose => Ok("is as in Compose"),
+            (Some(_), Some(_)) if is_stack_file && ours == self.docker_stack => Ok("is as in `docker stack`"),
             // Docker's daemon refuses it too.
-            (Some(value), None) if !is_local && value.contains("{{") => {
-                ("is an invalid template", now.is_none())
-            }
-            (Some(_), None) => ("is accepted now", now == self.compose),
-            (None, _) => ("stays accepted, although Compose refuses it", now.is_some()),
-        };
-        match holds && (released.is_none() || kept == *released) {
-            true => Ok(rule),
-            false => Err(format!("{rule}: local {is_local}, now {now:?}, kept {kept:?}: {}", self.line())),
+            (Some(value), None) if !is_local && value.contains("{{") => Ok("is an invalid template"),
+            (None, Some(_)) => Ok("is accepted, although Compose refuses it"),
+            _ => Err(format!("local {is_local}, ours {ours:?}: {}", self.line())),
         }
     }
 }

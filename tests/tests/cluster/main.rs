@@ -14,7 +14,6 @@ mod layers;
 mod metrics;
 mod middlewares;
 mod networks;
-mod released;
 mod rights;
 mod roles;
 mod security;

@@ -1,9 +1,9 @@
-//! Versions of the programs: `0.2.0+202612240431.ff0f34091` has the number of its release, the time of its commit in UTC,
+//! Versions of the programs: `0.6.0+202612240431.63b6b7202` has the number of its release, the time of its commit in UTC,
 //! and the commit.
 
 use crate::version::Version;
 
-/// Returns the version as packages name it. `build`: commit and time, as in `ff0f34091 2026-12-24T04:31Z`; empty if unknown.
+/// Returns the version as packages name it. `build`: commit and time, as in `63b6b7202 2026-12-24T04:31Z`; empty if unknown.
 pub fn full(number: &str, build: &str) -> String {
     let (commit, time) = build.split_once(' ').unwrap_or((build, ""));
     let digits: String = time.chars().filter(char::is_ascii_digit).collect();
@@ -12,7 +12,7 @@ pub fn full(number: &str, build: &str) -> String {
     if parts.is_empty() { number.to_owned() } else { format!("{number}+{}", parts.join(".")) }
 }
 
-/// Reads the output of `swarmd --version`: `swarmd 0.2.0 (ff0f34091 2026-12-24T04:31Z)`. The build is optional.
+/// Reads the output of `swarmd --version`: `swarmd 0.6.0 (63b6b7202 2026-12-24T04:31Z)`. The build is optional.
 pub fn printed(line: &str) -> String {
     let mut words = line.trim().splitn(3, ' ').skip(1);
     let number = words.next().unwrap_or_default();

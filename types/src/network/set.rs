@@ -137,7 +137,7 @@ pub struct NetworkPart {
     pub details: NetworkDetails,
 }
 
-/// Settings of a network that have no effect on a node. Managers before 0.5.0 send none of them.
+/// Settings of a network that have no effect on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NetworkDetails {
     /// Time of the network's creation.

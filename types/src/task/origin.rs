@@ -1,6 +1,6 @@
 //! Origin of a task: why it was created, and why it got its node. `swarmctl why` shows both.
 
-/// Decisions that led to a task. The default means that they were not recorded, as by released managers.
+/// Decisions that led to a task. The default means that they were not recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Origin {
     /// Reason for its creation.

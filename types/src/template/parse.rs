@@ -291,7 +291,7 @@ fn pipe(text: &str, place: &Place) -> Evaluated<Pipe> {
     Ok(Pipe { place: Some(place.clone()), ..pipe })
 }
 
-/// Returns the key of `.Service.Labels.KEY`, which may contain dots and hyphens, unlike in Go: released versions accept
+/// Returns the key of `.Service.Labels.KEY`, which may contain dots and hyphens, unlike in Go: stored specs have
 /// such keys.
 fn label(text: &str) -> Option<&str> {
     let key = text.strip_prefix(".Service.Labels.")?.trim_matches('"');

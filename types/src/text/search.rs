@@ -1,4 +1,4 @@
-//! The search in logs. Nodes run it, and clients repeat it, because older nodes send all lines.
+//! The search in logs. Nodes run it on the logs of tasks, and clients on other logs.
 
 const ESCAPE: u8 = 0x1b;
 const BELL: u8 = 7;

@@ -136,7 +136,7 @@ impl Handle {
     }
 
     /// Tells the managers that the host shuts down, so that they move its tasks away. They confirm it in the description
-    /// of [`Status::node`]; managers of released versions do not.
+    /// of [`Status::node`].
     pub fn announce_shutdown(&self) {
         self.host_shutdown.send_replace(HostShutdown::Announced);
     }

@@ -1,5 +1,4 @@
-//! Runs the commands that a manager sends in a session: `OpenCalls`, which makes this agent answer calls, and those of
-//! [released managers](crate::node_api::released_managers).
+//! Runs the command `OpenCalls` of a session, which makes this agent answer a manager's calls.
 //!
 //! A command is cancelled when its session ends; the manager reports that to the client.
 
@@ -9,18 +8,17 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::FutureExt;
 use swarm_proto::{MAX_MESSAGE_BYTES, Traffic, v1};
-use swarm_types::id::{NodeId, SessionId};
+use swarm_types::id::SessionId;
 use swarm_worker_executor::{ArchiveStream, ExecError, Executor};
 use tokio::time::{Instant, timeout};
+use tonic::Streaming;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
 use tracing::debug;
-use v1::command::Command;
 use v1::dispatcher_client::DispatcherClient;
 
 use crate::dial::Dialer;
 use crate::layer_api::LayerApi;
-use crate::node_api::{self, released_managers};
+use crate::node_api;
 use crate::task_states::TaskStates;
 
 /// Timeout for one attempt to open a bulk connection: the network may be busy with other transfers.
@@ -37,7 +35,6 @@ pub(crate) struct Context {
     /// Dialer and address of the same manager, for bulk connections.
     pub(crate) manager: (Arc<dyn Dialer>, String),
     pub(crate) session: SessionId,
-    pub(crate) node: NodeId,
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) states: Arc<TaskStates>,
     pub(crate) layers: Option<LayerApi>,
@@ -72,32 +69,17 @@ impl Context {
     }
 }
 
-/// Runs one command and reports the result to the manager.
-pub(crate) async fn perform(mut context: Context, id: String, command: Command) {
-    let work = std::panic::AssertUnwindSafe(command_itself(&context, &id, command)).catch_unwind().await;
-    let mut report = match work {
-        Ok(Ok(report)) => report,
-        Ok(Err(e)) => v1::ReportCommandRequest { error: e.message().to_owned(), ..Default::default() },
-        Err(_) => v1::ReportCommandRequest { error: "the command panicked".into(), ..Default::default() },
+/// Answers calls for the command `id`, and reports its end to the manager.
+pub(crate) async fn open_calls(mut context: Context, id: String) {
+    let error = match std::panic::AssertUnwindSafe(node_api::serve(&context, &id)).catch_unwind().await {
+        Ok(Ok(())) => String::new(),
+        Ok(Err(status)) => status.message().to_owned(),
+        Err(_) => "the command panicked".to_owned(),
     };
-    report.session_id = context.session.to_string();
-    report.command_id.clone_from(&id);
-    report.done = true;
+    let report =
+        v1::ReportCommandRequest { session_id: context.session.to_string(), command_id: id.clone(), error };
     if let Err(status) = context.client.report_command(report).await {
         debug!(command.id = id, error = %status, "cannot report the result of a command");
-    }
-}
-
-async fn command_itself(
-    context: &Context,
-    id: &str,
-    command: Command,
-) -> Result<v1::ReportCommandRequest, Status> {
-    match command {
-        Command::OpenCalls(v1::OpenCalls {}) => {
-            node_api::serve(context, id).await.map(|()| v1::ReportCommandRequest::default())
-        }
-        released => released_managers::run(context, id, released).await,
     }
 }
 

@@ -265,11 +265,6 @@ impl Driver {
 
     fn event(&mut self, event: Event) {
         match event {
-            // Leaders up to 0.4.0 accept a copy.
-            Event::Connected { .. } if self.is_copy => {
-                self.session_number += 1;
-                self.lost(LostReason::Duplicate);
-            }
             Event::Connected { session, term, addr, client } => {
                 self.other_nodes.set_session(Some(Link { session, addr: addr.clone(), client: *client }));
                 self.agent.status.send_modify(|status| {
@@ -493,7 +488,6 @@ impl Driver {
             return;
         };
         let session = Session {
-            node: self.agent.settings.node,
             instance: (self.instance, self.is_copy),
             dialer: self.dialer_for_copy().unwrap_or_else(|| Arc::clone(&self.agent.dialer)),
             executor: Arc::clone(&self.agent.executor),

@@ -40,7 +40,6 @@ pub async fn say_goodbye(
             patient_until: watch::channel(tokio::time::Instant::now()).1,
             is_shutting_down: false,
             is_large: false,
-            node: settings.node,
             instance: (seed.0, false),
             dialer: Arc::clone(&dialer),
             executor: Arc::clone(&executor),

@@ -12,7 +12,6 @@ mod machine;
 mod networks;
 mod paths;
 mod port;
-pub(crate) mod released_managers;
 mod saved_volumes;
 pub(crate) mod snapshots;
 mod standby_copy;

@@ -9,7 +9,6 @@ use swarm_types::id::SessionId;
 use swarm_worker_executor::layer::LayerReader;
 use swarm_worker_executor::{ArchiveStream, ExecError, OtherNodes, RegistryAuth};
 use tokio::time::timeout;
-use tonic::Code;
 use tonic::transport::Channel;
 use v1::dispatcher_client::DispatcherClient;
 
@@ -113,10 +112,6 @@ impl OtherNodes for ClusterImages {
             let login = |v1::RegistryAuth { username, password }| RegistryAuth { username, password };
             match timeout(MEMORY_PATIENCE, manager.get_registry_login(request)).await {
                 Ok(Ok(answer)) => Ok(answer.into_inner().auth.map(login)),
-                // Managers of older versions do not store logins.
-                Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                    Ok(None)
-                }
                 Ok(Err(status)) => Err(ExecError::Temporary(status.message().to_owned())),
                 Err(_) => Err(ExecError::Temporary("the manager is not responding".into())),
             }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_proto::{MAX_MESSAGE_BYTES, v1};
-use swarm_types::id::{NodeId, SessionId, TaskId};
+use swarm_types::id::{SessionId, TaskId};
 use swarm_types::network::set::{NetworkReport, NetworksMessage};
 use swarm_types::node::Node;
 use swarm_types::task::TaskStatus;
@@ -47,7 +47,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Dependencies and queues of a session.
 pub(crate) struct Session {
-    pub(crate) node: NodeId,
     /// Id of this run of the agent, and true if a leader has refused it as a copy of the node.
     pub(crate) instance: (u64, bool),
     pub(crate) dialer: Arc<dyn Dialer>,
@@ -276,7 +275,6 @@ impl Session {
             client: live.client.clone(),
             manager: (Arc::clone(&self.dialer), self.addr.clone()),
             session: live.session,
-            node: self.node,
             executor: Arc::clone(&self.executor),
             states: Arc::clone(&self.states),
             layers: self.layers.clone(),
@@ -284,7 +282,7 @@ impl Session {
         };
         let id = command.id.clone();
         let handle = live.parts.spawn(async move {
-            commands::perform(context, id, what).await;
+            commands::open_calls(context, id).await;
             Part::Command
         });
         live.commands.insert(command.id, handle);

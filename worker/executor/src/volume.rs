@@ -191,7 +191,7 @@ pub struct VolumeStart {
     pub options: BTreeMap<String, String>,
     /// Disk usage of its files in bytes; 0: unknown.
     pub size_bytes: u64,
-    /// True if the volume is empty. Nodes up to 0.3.0 fill it from an image only then.
+    /// True if the volume is empty.
     pub is_new: bool,
     /// Last time that a container with write access used it; zero: never.
     pub written: Timestamp,

@@ -176,7 +176,7 @@ fn open_log(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
-/// Waits until the process is ready or has ended. The text in the pipe does not count: some released versions write none.
+/// Waits until the process is ready or has ended. The text in the pipe does not count.
 fn wait_until_closed(pipe: &mut io::PipeReader) -> io::Result<()> {
     while is_readable(pipe.as_fd(), START_TIMEOUT)? {
         if pipe.read(&mut [0; 512])? == 0 {
@@ -211,7 +211,6 @@ impl Ready {
     /// # Errors
     /// If the daemon does not wait any more.
     pub fn send(self) -> io::Result<()> {
-        // Released daemons require this text of the tunnel's process.
         ManuallyDrop::into_inner(self.0).write_all(b"ready\n")
     }
 }

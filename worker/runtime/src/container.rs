@@ -20,12 +20,12 @@ mod log_reader;
 mod process;
 mod program;
 mod recover;
-mod released;
 mod remount;
 mod remove;
 mod start;
 mod state;
 mod stop;
+mod stored_cause;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

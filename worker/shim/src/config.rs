@@ -1,7 +1,7 @@
 //! ContainerConfig: all settings that the supervisor needs to create a container.
 //!
 //! The format is specific to swarmd. `version` changes when older supervisors cannot read it. Fields that
-//! were added later are omitted while they are empty, so that older programs can still read the rest.
+//! were added later are omitted while they are empty.
 
 mod device_node;
 mod health;

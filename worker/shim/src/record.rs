@@ -74,7 +74,7 @@ pub struct Started {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// The record is from a release up to 0.5.0, which stored only the message.
+    /// The stored record has only the message.
     #[default]
     Unrecorded,
     /// No reason, or one on which nothing depends.

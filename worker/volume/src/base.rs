@@ -27,7 +27,7 @@ pub(super) struct Base {
     data: PathBuf,
     root: File,
     compare: Compare,
-    /// False if the receiver may be a released node, which takes files only from the same path.
+    /// False if the receiver takes files only from the same path.
     finds_renamed: bool,
     /// Paths of large files; none until one is looked for.
     large: Option<BTreeMap<Stamp, Vec<u8>>>,

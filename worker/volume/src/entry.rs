@@ -22,7 +22,7 @@ const XATTR: &str = "SCHILY.xattr.";
 const REAL_SIZE: &str = "GNU.sparse.realsize";
 /// Own record, for files that the receiver has. Such archives are only sent between nodes.
 const FORMER: &str = "SWARM.former";
-/// Own record with the path that such a file had. Released nodes ignore it, and must not get it.
+/// Own record with the path that such a file had.
 const FORMER_PATH: &str = "SWARM.former.path";
 const UNCHANGED: &[u8] = b"unchanged";
 

@@ -193,7 +193,6 @@ impl Volumes {
     /// # Errors
     /// If the volume cannot be created or mounted.
     pub async fn ready(&self, name: &str, mount: &VolumeMount, owner: &str) -> Result<PathBuf, VolumeError> {
-        let place = self.dir.join(name);
         if !self.exists(name).map_err(|source| disk("read", name, source))? {
             let record = Record {
                 options: mount.options.clone(),
@@ -212,8 +211,6 @@ impl Volumes {
             self.commit_change(name, |record| (record.kept_until_ms, record.displaced) = (0, None))?;
         }
         self.ensure_mounted(name).await?;
-        // Releases up to 0.3.0 empty a volume that has this marker.
-        file::remove_if_exists(&place.join("new")).map_err(|source| disk("change", name, source))?;
         Ok(self.data(name))
     }
 

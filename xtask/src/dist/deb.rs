@@ -96,7 +96,7 @@ impl Pack {
     }
 }
 
-/// Returns a version as Debian writes it. For dpkg, `0.2.0-rc1` is later than `0.2.0`, and `0.2.0~rc1` earlier.
+/// Returns a version as Debian writes it. For dpkg, `0.6.0-rc1` is later than `0.6.0`, and `0.6.0~rc1` earlier.
 fn debian_version(version: &str) -> String {
     version.replace('-', "~")
 }

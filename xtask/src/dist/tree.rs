@@ -26,8 +26,8 @@ pub(super) struct Tree {
     pub(super) architecture: Architecture,
 }
 
-/// Reads `swarmctl 0.2.0 (ff0f34091 2026-12-24T04:31Z)`. The time stands before the commit, so that newer packages of one
-/// release sort higher: `0.2.0+202612240431.ff0f34091`.
+/// Reads `swarmctl 0.6.0 (63b6b7202 2026-12-24T04:31Z)`. The time stands before the commit, so that newer packages of one
+/// release sort higher: `0.6.0+202612240431.63b6b7202`.
 fn package_version(printed: &str) -> Option<String> {
     let mut words = printed.split_whitespace().skip(1).map(|word| word.trim_matches(['(', ')']));
     let number = words.next()?;

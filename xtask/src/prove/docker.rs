@@ -31,13 +31,10 @@ pub(super) fn adopt() -> Result<Verdict> {
 }
 
 pub(super) fn values() -> Result<Verdict> {
-    let release = environment::release("0.5.0");
-    let release = match environment::DOCKER_CLIENTS.install().and(release) {
-        Ok(release) => release,
-        Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
-    };
-    let mut paths = environment::variables();
-    paths.push(("SWARM_RELEASED_VALUES", release));
+    if let Err(missing) = environment::DOCKER_CLIENTS.install() {
+        return Ok(Verdict::Skipped(missing.to_string()));
+    }
+    let paths = environment::variables();
     let variables: Vec<_> = paths.iter().filter_map(|(name, path)| Some((*name, path.to_str()?))).collect();
     long_form("stack", &["values::"], &variables)
 }

@@ -1,10 +1,9 @@
-//! The upgrade of a manager and a worker from a release, by package and under requests.
+//! The upgrade of a manager and a worker from the previous release, by package and under requests.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -13,27 +12,17 @@ use super::{Options, Verdict};
 use crate::architecture::Architecture;
 use crate::machine::system::System;
 use crate::machine::{Machine, cache};
-use crate::rings::environment::{self, RELEASES};
+use crate::rings::environment;
 use crate::{dist, program};
 
 pub fn run(options: &Options, name: &'static str) -> Result<Verdict> {
-    let mut verdict = Verdict::Skipped(format!("{RELEASES} names no directory with a release from 0.2.0 on"));
-    let releases = match environment::releases() {
-        Ok(dirs) => dirs,
+    let release = match environment::previous_release() {
+        Ok(dir) => dir,
         Err(missing) => return Ok(Verdict::Skipped(missing.to_string())),
     };
     let unpacked = program::built("machines")?.join("release");
-    for release in releases {
-        unpack(&release, &unpacked)?;
-        let mut version = Command::new(unpacked.join("swarmctl"));
-        let version = program::output(version.arg("--version"), Duration::from_secs(60))?;
-        // Earlier releases had no package.
-        if !version.starts_with("swarmctl 0.1.") {
-            println!("from {}", version.trim());
-            verdict = options.on_machines(name, |bed| upgrade_from(bed, &unpacked))?;
-        }
-    }
-    Ok(verdict)
+    unpack(&release, &unpacked)?;
+    options.on_machines(name, |bed| upgrade_from(bed, &unpacked))
 }
 
 fn unpack(release: &Path, to: &Path) -> Result<()> {

@@ -1,4 +1,4 @@
-//! What tests need beyond Debian's packages: programs from conda-forge, and the binaries of releases. Tests find them through
+//! What tests need beyond Debian's packages: programs from conda-forge, and the binaries of the previous release. Tests find them through
 //! variables, and a variable that is already set takes precedence.
 
 use std::ffi::OsString;
@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{package, program};
 
-/// Variable with the directories of the releases' programs, plain or compressed by `xz`, separated by colons.
-pub const RELEASES: &str = "SWARM_OLD_RELEASE";
+/// Variable with the directory of the previous release's programs, plain or compressed by `xz`.
+const RELEASE: &str = "SWARM_OLD_RELEASE";
 /// The name and the commit of each release, oldest first.
 const COMMITS: &str = include_str!("../../../tests/releases/commits.txt");
 
@@ -81,57 +81,30 @@ pub fn is_strict() -> bool {
     variable("SWARM_TEST_STRICT").is_some()
 }
 
-/// Returns the variables for the installed tools and the newest release.
+/// Returns the variables for the installed tools and the previous release.
 pub fn variables() -> Vec<(&'static str, PathBuf)> {
     let tools = TOOLS.iter().flat_map(Tool::unset).filter(|(_, path)| path.exists());
-    let newest = recorded().last().filter(|_| variable(RELEASES).is_none());
-    let newest = newest.and_then(|(_, commit)| find_release(&shared(), commit));
-    tools.chain(newest.map(|dir| (RELEASES, dir))).collect()
+    tools.chain(previous_release().ok().map(|dir| (RELEASE, dir))).collect()
 }
 
-/// Returns the directories in the variable, or else those of the releases beside the checkout, all of which must be there.
-pub fn releases() -> Result<Vec<PathBuf>> {
-    match variable(RELEASES) {
-        Some(dirs) => Ok(std::env::split_paths(&dirs).filter(|dir| !dir.as_os_str().is_empty()).collect()),
-        None => releases_in(&shared()),
-    }
+/// Returns the directory in the variable, or else that of the previous release beside the checkout.
+pub fn previous_release() -> Result<PathBuf> {
+    let beside = || previous_in(&program::repository().with_file_name("shared"));
+    variable(RELEASE).map_or_else(beside, |dir| Ok(dir.into()))
 }
 
-/// Does the same as [`releases`], but also the variable must name them all.
-pub fn all_releases() -> Result<Vec<PathBuf>> {
-    let dirs = releases()?;
-    let (given, all) = (dirs.iter().filter(|dir| dir.is_dir()).count(), recorded().count());
-    ensure!(given >= all, "{RELEASES} names {given} of {all} releases");
-    Ok(dirs)
-}
-
-/// Returns the directory of the release with this name beside the checkout.
-pub fn release(name: &str) -> Result<PathBuf> {
-    let (_, commit) = recorded().find(|(known, _)| *known == name).context("no such release")?;
-    find_release(&shared(), commit).with_context(|| {
-        format!("release {name} is missing: put its binaries in ../shared/releases/{commit}")
+fn previous_in(shared: &Path) -> Result<PathBuf> {
+    let (name, commit) = recorded().last().context("no release is recorded")?;
+    let places = ["newest-release", "releases"].map(|dir| shared.join(dir).join(commit));
+    places.into_iter().find(|dir| dir.is_dir()).with_context(|| {
+        format!(
+            "release {name} is missing: put its binaries in ../shared/releases/{commit}, or set {RELEASE}"
+        )
     })
-}
-
-fn releases_in(shared: &Path) -> Result<Vec<PathBuf>> {
-    let find = |(name, commit)| {
-        find_release(shared, commit).with_context(|| {
-            format!("release {name} is missing: put its binaries in ../shared/releases/{commit}, or set {RELEASES}")
-        })
-    };
-    recorded().map(find).collect()
 }
 
 fn recorded() -> impl Iterator<Item = (&'static str, &'static str)> {
     COMMITS.lines().filter_map(|line| line.split_once(' '))
-}
-
-fn shared() -> PathBuf {
-    program::repository().with_file_name("shared")
-}
-
-fn find_release(shared: &Path, commit: &str) -> Option<PathBuf> {
-    ["newest-release", "releases"].iter().map(|dir| shared.join(dir).join(commit)).find(|dir| dir.is_dir())
 }
 
 #[cfg(test)]
@@ -156,14 +129,12 @@ mod tests {
     #[test]
     fn a_missing_release_is_an_error_with_its_name() {
         let shared = std::env::temp_dir().join(format!("xtask-releases-{}", std::process::id()));
-        for (_, commit) in recorded().filter(|(name, _)| *name != "0.3.0") {
-            fs::create_dir_all(shared.join("releases").join(commit)).unwrap();
-        }
-        let without = releases_in(&shared);
-        fs::create_dir_all(shared.join("newest-release/2b4efd1")).unwrap();
-        let with = releases_in(&shared);
+        let (name, commit) = recorded().last().unwrap();
+        let (without, place) = (previous_in(&shared), shared.join("newest-release").join(commit));
+        fs::create_dir_all(&place).unwrap();
+        let with = previous_in(&shared);
         fs::remove_dir_all(shared).unwrap();
-        assert!(without.unwrap_err().to_string().starts_with("release 0.3.0 is missing"));
-        assert_eq!(with.unwrap().len(), recorded().count());
+        assert!(without.unwrap_err().to_string().starts_with(&format!("release {name} is missing")));
+        assert_eq!(with.unwrap(), place);
     }
 }

@@ -13,7 +13,7 @@ impl Run<'_> {
     /// Checks privileges and installs packages before the compilation, while the user is still there to answer.
     pub(super) fn check_machine(&self) -> Result<()> {
         if environment::is_strict() {
-            environment::releases()?;
+            environment::previous_release()?;
         }
         if let Some(obstacle) = &self.machine.obstacle {
             let flag = if self.options.tier() == table::Tier::Gate { "--gate" } else { "--all" };

@@ -21,7 +21,6 @@ pub(super) async fn findings(client: &Client) -> Vec<Finding> {
     };
     let entries = answer.into_inner().domains.into_iter();
     let domains: Vec<Domain> = entries.filter_map(|entry| Domain::try_from(entry.domain?).ok()).collect();
-    // Older managers do not have this call, and no domain names a middleware there.
     let answer = client.control().list_middlewares(v1::ListMiddlewaresRequest {}).await;
     let middlewares = answer.map(|answer| answer.into_inner().middlewares).unwrap_or_default();
     guessed(&spec, &domains, &middlewares)

@@ -123,8 +123,8 @@ pub(super) struct Machine {
 /// Reason why the state of a machine is unknown.
 pub(super) enum NoMachine {
     Down,
-    /// The node or the manager runs a version without the call.
-    Older,
+    /// The user is limited to stacks.
+    Denied,
     Silent(String),
 }
 
@@ -277,14 +277,9 @@ fn versions(cluster: &Cluster) -> Vec<Finding> {
     let newest = newest(cluster).unwrap_or_default();
     let found = cluster.nodes.iter().filter_map(|facts| {
         let version = version_of(facts);
-        let why = match &facts.machine {
-            _ if is_older(&version, &newest) => format!("swarmd {version}; others have {newest}"),
-            Err(NoMachine::Older) if !manager::any_older_than(cluster, &version) => {
-                format!("an older swarmd {version}: its clock, disk and certificate are unknown")
-            }
-            _ => return None,
-        };
-        Some(wrong("versions", facts.node.display_name(), why, "swarmctl upgrade FILE"))
+        let why = format!("swarmd {version}; others have {newest}");
+        is_older(&version, &newest)
+            .then(|| wrong("versions", facts.node.display_name(), why, "swarmctl upgrade FILE"))
     });
     found.collect()
 }

@@ -101,7 +101,7 @@ fn usable(limit: Duration) -> Duration {
 
 /// Fails if the node was removed. It then finds no leader even in a healthy cluster.
 fn check_membership(info: &swarm_proto::v1::InfoResponse) -> Outcome {
-    if info.was_removed() {
+    if info.is_removed {
         let error = &info.error;
         return Err(Failure::Refused(format!("{error}. To check the cluster, use another manager.")));
     }
@@ -151,7 +151,7 @@ async fn gather(client: &Client, due: Instant, limit: Duration) -> Outcome<Optio
     let (alerts, is_limited) = alerts.unwrap_or_else(|| (Err(LATE.to_owned()), false));
     let services = services.unwrap_or_else(|| Err(LATE.to_owned()));
     let services = if has_leader { services } else { Err("needs a leader".into()) };
-    let services = Some(service::findings(services, alerts.as_ref().ok()));
+    let services = Some(service::findings(services));
     let addresses = Some(addresses(&own, &nodes, has_leader).await);
     let spec = cluster.spec.unwrap_or_default();
     let cluster = Cluster {
@@ -244,10 +244,6 @@ async fn nodes(client: &Client, known: Entries, end: Instant) -> Outcome<(Vec<No
 async fn alerts(client: &Client) -> (Result<Alerts, String>, bool) {
     match client.control().list_alerts(v1::ListAlertsRequest { without_verdicts: true }).await {
         Ok(answer) => (Ok(Alerts::from(answer.into_inner().alerts.unwrap_or_default())), false),
-        // Older managers have no alerts.
-        Err(e) if e.code() == Code::Unimplemented || Refusal::of(&e) == Some(Refusal::UnknownCall) => {
-            (Ok(Alerts::default()), false)
-        }
         Err(e) => (Err(e.message().to_owned()), e.code() == Code::PermissionDenied),
     }
 }
@@ -256,8 +252,8 @@ async fn alerts(client: &Client) -> (Result<Alerts, String>, bool) {
 async fn closed_domains(client: &Client) -> Result<Vec<String>, String> {
     match client.control().list_domains(v1::ListDomainsRequest {}).await {
         Ok(answer) => Ok(domain::closed(&answer.into_inner().domains)),
-        // Older managers have no domains.
-        Err(e) if matches!(e.code(), Code::Unimplemented | Code::PermissionDenied) => Ok(Vec::new()),
+        // The user is limited to stacks.
+        Err(e) if e.code() == Code::PermissionDenied => Ok(Vec::new()),
         Err(e) => Err(e.message().to_owned()),
     }
 }
@@ -267,8 +263,7 @@ async fn machine(client: &Client, node: &str) -> Result<Machine, NoMachine> {
     let mut request = async || {
         let answer = api.get_machine_state(v1::GetMachineStateRequest {}).await;
         answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-            // Managers refuse a call that they do not know.
-            Code::Unimplemented | Code::PermissionDenied => NoMachine::Older,
+            Code::PermissionDenied => NoMachine::Denied,
             _ => NoMachine::Silent(status.message().to_owned()),
         })
     };
@@ -366,13 +361,8 @@ mod tests {
     fn a_removed_manager_does_not_report_on_the_cluster() {
         use swarm_proto::refusal::NODE_REMOVED;
         let info = |error: &str| swarm_proto::v1::InfoResponse { error: error.into(), ..Default::default() };
-        assert!(
-            check_membership(&swarm_proto::v1::InfoResponse { is_removed: true, ..info("any words") })
-                .is_err()
-        );
-        assert!(
-            matches!(check_membership(&info(NODE_REMOVED)), Err(Failure::Refused(why)) if why.contains("leave"))
-        );
+        let removed = swarm_proto::v1::InfoResponse { is_removed: true, ..info(NODE_REMOVED) };
+        assert!(matches!(check_membership(&removed), Err(Failure::Refused(why)) if why.contains("leave")));
         assert!(check_membership(&info("")).is_ok());
         assert!(check_membership(&info("this node's certificate has expired")).is_ok());
     }

@@ -1,43 +1,23 @@
 //! The managers' verdicts of services as results of `swarmctl check`.
 
 use swarm_ctl_base::client::Client;
-use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::verdict::Health;
-use swarm_proto::v1::{self, ListVerdictsRequest, ServiceEntry};
-use swarm_types::alert::Alerts;
-use tonic::Code;
+use swarm_proto::v1::{self, ListVerdictsRequest};
 
 use super::finding::{Finding, Verdict};
-use super::released;
-
-/// What the managers report of services.
-pub(super) enum Services {
-    Verdicts(Vec<v1::Verdict>),
-    Released(Vec<ServiceEntry>),
-}
 
 /// Fails with the reason why the services cannot be read.
-pub(super) async fn read(client: &Client) -> Result<Services, String> {
-    match client.control().list_verdicts(ListVerdictsRequest {}).await {
-        Ok(answer) => Ok(Services::Verdicts(answer.into_inner().verdicts)),
-        // Every role may call it, but a released manager refuses a call that it has no row for.
-        Err(e)
-            if matches!(e.code(), Code::Unimplemented | Code::PermissionDenied)
-                || Refusal::of(&e) == Some(Refusal::UnknownCall) =>
-        {
-            Ok(Services::Released(released::troubled(client).await))
-        }
-        Err(e) => Err(format!("cannot be read: {}", e.message())),
-    }
+pub(super) async fn read(client: &Client) -> Result<Vec<v1::Verdict>, String> {
+    let answer = client.control().list_verdicts(ListVerdictsRequest {}).await;
+    Ok(answer.map_err(|e| format!("cannot be read: {}", e.message()))?.into_inner().verdicts)
 }
 
 /// Returns a line for each service with a problem, or else one for all.
-pub(super) fn findings(services: Result<Services, String>, alerts: Option<&Alerts>) -> Vec<Finding> {
+pub(super) fn findings(services: Result<Vec<v1::Verdict>, String>) -> Vec<Finding> {
     let line =
         |result, found, remedy| Finding { check: "services", result, node: String::new(), found, remedy };
     let all = match services {
-        Ok(Services::Verdicts(all)) => all,
-        Ok(Services::Released(entries)) => return released::findings(entries, alerts),
+        Ok(all) => all,
         Err(why) => return vec![line(Verdict::Unknown, why, String::new())],
     };
     let count = |health| all.iter().filter(|one| one.health() == health).count();
@@ -79,7 +59,7 @@ mod tests {
                 findings: vec![v1::Finding { remedies: vec![remedy.clone()], ..v1::Finding::default() }],
                 ..v1::Verdict::default()
             };
-            let found = findings(Ok(Services::Verdicts(all.iter().map(verdict).collect())), None);
+            let found = findings(Ok(all.iter().map(verdict).collect()));
             Vec::from_iter(found.iter().map(|one| format!("{:?} {} [{}]", one.result, one.found, one.remedy)))
         };
         assert_eq!(lines(&[Health::Healthy, Health::Changing]), ["Right 1 of 2 healthy, 1 changing []"]);

@@ -8,7 +8,6 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_cluster::volume;
 use swarm_proto::v1::{PreviewNodeLeaveRequest, SuggestedMove};
-use tonic::Code;
 
 /// Change of a node that makes its tasks leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,17 +68,7 @@ pub(super) async fn may_leave(client: &Client, node: &str, change: Change) -> Ou
     let (node, _) = super::get(client, node).await?;
     let request =
         PreviewNodeLeaveRequest { reference: node.id.to_string(), is_removed: change == Change::Remove };
-    let effects = match client.control().preview_node_leave(request).await {
-        Ok(answer) => answer.into_inner().effects,
-        // Older managers do not have the call.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            let left = volume::newest_on(client, &node.id).await?;
-            left.iter()
-                .map(|(name, users)| format!("volume {name}, of service {}", users.join(", ")))
-                .collect()
-        }
-        Err(status) => return Err(status.into()),
-    };
+    let effects = client.control().preview_node_leave(request).await?.into_inner().effects;
     if effects.is_empty() {
         return Ok(true);
     }

@@ -47,16 +47,8 @@ pub async fn run(args: Args, globals: &Globals) -> Outcome {
         if let Some(expiry) = args.cert_expiry {
             settings::change(&client, |spec| spec.cert_expiry = expiry).await?;
         }
-        let before = cluster(&client).await?;
         let request = UpdateClusterRequest { rotate_root: true, ..UpdateClusterRequest::default() };
-        let begun = client.control().update_cluster(request).await?.into_inner().cluster.unwrap_or_default();
-        if begun.next_root.is_none() && begun.root_cert_pem == before.root_cert_pem {
-            return Err(Failure::Refused(
-                "rotate the CA: the leader runs an older version that does not support this. Upgrade all nodes first; \
-                 `swarmctl check` reports any manager that you must demote before its upgrade"
-                    .into(),
-            ));
-        }
+        client.control().update_cluster(request).await?;
         renew_own(globals, &client).await?;
         if args.detach {
             return Ok(());

@@ -28,7 +28,6 @@ pub(super) async fn run(path: &Path, key: &KeyFlag, init: InitRequest, globals: 
     let client = Client::connect(globals).await?;
     let answer = on_this_machine(client.local().restore(futures::stream::iter(messages)).await)?;
     output::text(&text(&about.cluster, &answer));
-    // Daemons of older versions have none.
     let unlock_key = unlock_key::read(&client).await.unwrap_or_default();
     if !unlock_key.is_empty() {
         output::text(&unlock_key::instructions(&unlock_key, globals));

@@ -56,7 +56,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let filter = ImageFilter::new(filters, images, now)?;
     listing(&merged(&answer.nodes, &filter, args.no_trunc), args.digests, now).print(&args.format)?;
     let (down, there): (Vec<_>, Vec<_>) =
-        answer.nodes.iter().partition(|n| n.error_kind() == ImageFailure::NodeDown);
+        answer.nodes.iter().partition(|n| n.failure() == ImageFailure::NodeDown);
     if !there.is_empty() && !down.is_empty() {
         let names: Vec<&str> = down.iter().map(|node| node.node_name.as_str()).collect();
         output::note(&format!("Skipped nodes that are down: {}", names.join(", ")));

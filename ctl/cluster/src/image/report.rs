@@ -19,7 +19,7 @@ pub(crate) struct Report {
 impl Report {
     /// True if the image is to be removed and the node does not have it.
     fn is_missing(&self, node: &ImageProgress) -> bool {
-        self.removes && node.error_kind() == ImageFailure::NoSuchImage
+        self.removes && node.failure() == ImageFailure::NoSuchImage
     }
 
     /// Stores a message. Returns a line to print if it contains anything new.
@@ -77,7 +77,7 @@ impl Report {
 }
 
 fn is_down(node: &ImageProgress) -> bool {
-    node.error_kind() == ImageFailure::NodeDown
+    node.failure() == ImageFailure::NodeDown
 }
 
 /// Prints the progress until the stream ends, then errors and a summary.

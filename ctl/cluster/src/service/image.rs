@@ -66,7 +66,7 @@ pub(crate) async fn look(client: &Client, image: &str) -> Looked {
         Ok(Err(status)) => unknown(status.message().to_owned()),
         Err(_) => unknown(format!("no response within {} s", LOOKUP_LIMIT.as_secs())),
     };
-    let (is_missing, digest) = (progress.error_kind() == ImageFailure::NoSuchImage, progress.images.pop());
+    let (is_missing, digest) = (progress.failure() == ImageFailure::NoSuchImage, progress.images.pop());
     let ImageProgress { error, is_unknown, platforms, .. } = progress;
     let missing = match is_missing {
         true => Some(missing(image, &error, &images_of_nodes(client).await)),

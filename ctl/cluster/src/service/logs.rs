@@ -73,7 +73,7 @@ pub(crate) struct LogFlags {
 }
 
 impl LogFlags {
-    /// True if the line contains the requested text. Nodes of older versions send all lines.
+    /// True if the line contains the requested text.
     fn has_text(&self, line: &LogLine) -> bool {
         let (exact, any_case) = self.texts();
         Search::new(exact, any_case).matches(&line.data)
@@ -160,7 +160,7 @@ impl Reader<'_> {
             match message {
                 Message::Line(line) => {
                     let is_late = self.until.is_some_and(|until| line.at_ns / 1_000_000 > until.0);
-                    if is_late || !self.args.has_text(&line) {
+                    if is_late {
                         continue;
                     }
                     if (!self.args.raw || self.args.details)

@@ -83,7 +83,7 @@ pub(crate) async fn get(client: &Client, reference: &str) -> Outcome<Service> {
     Ok(get_with_rollout(client, reference).await?.0)
 }
 
-/// Returns a service with the result of its last change, which older managers do not send.
+/// Returns a service with the result of its last change.
 async fn get_with_rollout(client: &Client, reference: &str) -> Outcome<(Service, Option<Rollout>)> {
     let request = GetServiceRequest { reference: reference.to_owned() };
     let entry = client.control().get_service(request).await?.into_inner().entry.unwrap_or_default();

@@ -7,11 +7,9 @@ use serde_json::json;
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
-use swarm_proto::refusal::Refusal;
 use swarm_proto::v1::{
     GetBalanceRequest, GetBalanceResponse, RebalanceServicesRequest, TaskMove, UnevenService,
 };
-use tonic::{Code, Status};
 
 use crate::dry_run;
 use crate::progress::WaitFlags;
@@ -50,10 +48,10 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     if args.dry_run {
         let format = dry_run::StepFormat::of_progress(&args.format);
         dry_run::run(client, vec![dry_run::Command::RebalanceServices(request)], &format).await?;
-        print_obstacles(&client.control().get_balance(progress).await.map_err(failure)?.into_inner().uneven);
+        print_obstacles(&client.control().get_balance(progress).await?.into_inner().uneven);
         return Ok(());
     }
-    let response = client.control().rebalance_services(request).await.map_err(failure)?;
+    let response = client.control().rebalance_services(request).await?;
     progress.since_ms = response.into_inner().requested_at_ms;
     if args.wait.detach {
         return Ok(());
@@ -80,13 +78,6 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     Ok(())
 }
 
-fn failure(status: Status) -> Failure {
-    if status.code() == Code::Unimplemented || Refusal::of(&status) == Some(Refusal::UnknownCall) {
-        return Failure::Refused("rebalance: the managers run an older release: upgrade them first".into());
-    }
-    status.into()
-}
-
 /// Prints each move until the request is done. Returns their number and the last reading.
 async fn follow(
     client: &Client,
@@ -98,7 +89,7 @@ async fn follow(
         tokio::time::sleep(READ_EVERY).await;
         let balance = match client.control().get_balance(request.clone()).await {
             Ok(response) => response.into_inner(),
-            Err(status) if failures >= MOST_FAILURES => return Err(failure(status)),
+            Err(status) if failures >= MOST_FAILURES => return Err(status.into()),
             Err(_) => {
                 failures += 1;
                 continue;
@@ -133,7 +124,7 @@ fn print_obstacles(uneven: &[UnevenService]) {
     }
 }
 
-/// Warns of services that would be down with one node, and that rebalancing would spread. Older managers report none.
+/// Warns of services that would be down with one node, and that rebalancing would spread.
 pub async fn print_warnings(client: &Client) {
     let response = client.control().get_balance(GetBalanceRequest::default()).await;
     let uneven = response.map(|response| response.into_inner().uneven).unwrap_or_default();

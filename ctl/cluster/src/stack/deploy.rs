@@ -15,7 +15,7 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::stack::Removal;
 use swarm_types::time::Clock;
 
-use super::files::{Checked, FileFlags};
+use super::files::FileFlags;
 use super::images::Resolve;
 use super::prepare::{Prepared, prepare};
 use super::{change, prune};
@@ -63,7 +63,7 @@ pub struct Args {
 }
 
 impl Args {
-    pub(super) fn read(&self) -> Outcome<Checked> {
+    pub(super) fn read(&self) -> Outcome<StackSpec> {
         self.files.stack(&self.stack)
     }
 }

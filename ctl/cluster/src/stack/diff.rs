@@ -10,7 +10,7 @@ use swarm_types::rights::redact::HIDDEN;
 
 use super::change;
 use super::deploy::in_detail;
-use super::files::{Checked, FileFlags};
+use super::files::FileFlags;
 use super::images::Resolve;
 use super::prepare::{Prepared, prepare};
 
@@ -37,7 +37,7 @@ pub struct Args {
 }
 
 impl Args {
-    pub(super) fn read(&self) -> Outcome<Checked> {
+    pub(super) fn read(&self) -> Outcome<StackSpec> {
         self.files.stack(&self.stack)
     }
 }

@@ -5,9 +5,7 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output::{self, message};
 use swarm_ctl_base::stack_source::{Machine, OptionalFiles};
 use swarm_stack::model::Project;
-use swarm_stack::{
-    Choice, Corrections, Isolated, Kept, LARGEST_FILE, Loaded, Message, Source, StackSpec, Upload,
-};
+use swarm_stack::{Choice, Isolated, LARGEST_FILE, Loaded, Message, Source, StackSpec, Upload};
 
 use super::upload;
 
@@ -33,19 +31,7 @@ pub(super) struct FileFlags {
 /// A stack that is valid, as its files have it and as the cluster gets it.
 pub(super) struct Checked {
     pub(super) project: Project,
-    pub(super) spec: StackSpec,
-    pub(super) corrections: Corrections,
-    choice: Choice,
-    source: Box<dyn Source>,
-}
-
-impl Checked {
-    /// Reads the files again, with the values of 0.5.0 for these texts; none if the stack is not valid with them.
-    pub(super) fn with_kept(&self, kept: &Kept) -> Option<(StackSpec, Corrections)> {
-        let loaded = swarm_stack::load(&Choice { kept: kept.clone(), ..self.choice.clone() }, &*self.source);
-        let spec = swarm_stack::specs(&loaded, &self.spec.name, &*self.source).stack?;
-        Some((spec, loaded.corrections))
-    }
+    spec: StackSpec,
 }
 
 impl FileFlags {
@@ -87,9 +73,9 @@ impl FileFlags {
     }
 
     /// Returns the stack `name`. Prints all errors with file and line.
-    pub(super) fn stack(&self, name: &str) -> Outcome<Checked> {
+    pub(super) fn stack(&self, name: &str) -> Outcome<StackSpec> {
         swarm_stack::valid_name(name).map_err(Failure::Refused)?;
-        self.checked(Some(name), false)
+        Ok(self.checked(Some(name), false)?.spec)
     }
 
     /// Reads the files and checks all that can be checked without the cluster. Prints warnings, and all errors with file
@@ -99,25 +85,13 @@ impl FileFlags {
         let (source, files) = self.source()?;
         let choice = self.choice(name, files);
         let optional = OptionalFiles { source: &*source, missing: Default::default() };
-        let read = |choice: &Choice| {
-            let loaded = swarm_stack::load(choice, &*source);
-            let own = loaded.project.as_ref().and_then(|project| project.name.clone());
-            let own = own.filter(|own| swarm_stack::valid_name(own).is_ok());
-            optional.missing.take();
-            let specs = match name {
-                Some(name) => swarm_stack::specs(&loaded, name, &*source),
-                None => swarm_stack::specs(&loaded, own.as_deref().unwrap_or("stack"), &optional),
-            };
-            (loaded, specs)
+        let loaded = swarm_stack::load(&choice, &*source);
+        let own = loaded.project.as_ref().and_then(|project| project.name.as_deref());
+        let own = own.filter(|own| swarm_stack::valid_name(own).is_ok());
+        let specs = match name {
+            Some(name) => swarm_stack::specs(&loaded, name, &*source),
+            None => swarm_stack::specs(&loaded, own.unwrap_or("stack"), &optional),
         };
-        let (mut loaded, mut specs) = read(&choice);
-        // As `load` does for its own errors.
-        if !specs.errors.is_empty() && loaded.corrections.are_applied() {
-            let released = read(&Choice { kept: Kept::All, ..choice.clone() });
-            if released.1.stack.is_some() {
-                (loaded, specs) = released;
-            }
-        }
         if let Some(source) = source.as_upload() {
             upload::send_needs(source, &loaded);
         }
@@ -125,26 +99,19 @@ impl FileFlags {
             let (minor, others): (Vec<&Message>, Vec<_>) =
                 loaded.warnings.iter().chain(&specs.warnings).partition(|warning| warning.is_minor);
             others.iter().chain(&minor).for_each(|warning| print(warning, false));
-            warn_of_kept(&loaded.corrections);
             for path in optional.missing.take() {
                 output::note(&format!("Warning: {path} does not exist: it is required to deploy"));
             }
         }
-        let corrections = std::mem::take(&mut loaded.corrections);
         let project = project(loaded)?;
         let spec = specs.stack.ok_or_else(|| invalid(&specs.errors))?;
-        Ok(Checked { project, spec, corrections, choice, source })
+        Ok(Checked { project, spec })
     }
 }
 
 /// Returns the project. Prints all errors, each on a line that starts with its file and line.
 fn project(loaded: Loaded) -> Outcome<Project> {
     loaded.project.ok_or_else(|| invalid(&loaded.errors))
-}
-
-/// Prints a warning for each line that keeps its value of 0.5.0.
-pub(super) fn warn_of_kept(corrections: &Corrections) {
-    corrections.warnings().iter().for_each(|warning| print(warning, false));
 }
 
 /// Prints an error or a warning. The editor of the web interface gets its position apart.

@@ -10,7 +10,6 @@ pub mod export;
 mod files;
 mod history;
 mod images;
-mod kept_values;
 mod ls;
 mod member;
 mod prepare;
@@ -67,10 +66,6 @@ pub async fn run(command: StackCommand, globals: &Globals) -> Outcome {
         _ => None,
     };
     let client = Client::connect(globals).await?;
-    let read = match read {
-        Some(checked) => Some(Box::pin(kept_values::apply(checked, &client)).await?),
-        None => None,
-    };
     match (command, read) {
         (StackCommand::Deploy(args), Some(stack)) => deploy::run(&args, &stack, &client).await,
         (StackCommand::Diff(args), Some(stack)) => diff::run(&args, &stack, &client).await,

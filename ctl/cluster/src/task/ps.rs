@@ -77,7 +77,7 @@ async fn containers(args: &Args, filters: &Filters, globals: &Globals) -> BTreeM
     let all = args.all || args.last.is_some() || filters.has("status") || filters.has("exited");
     let listed =
         async { DockerApi::new(globals)?.list(Route::new(&["containers", "json"]).when("all", all)).await };
-    // Older daemons do not serve that API here.
+    // The tasks are listed also without these details.
     let listed: Vec<ContainerSummary> = listed.await.unwrap_or_default();
     listed.into_iter().map(|one| (one.label(TASK_LABEL).to_owned(), one)).collect()
 }

@@ -138,11 +138,3 @@ async fn list(client: &Client) -> Outcome<Vec<Known>> {
     all.sort_by(|a, b| a.volume.spec.annotations.name.cmp(&b.volume.spec.annotations.name));
     Ok(all)
 }
-
-/// Returns the names of used volumes whose newest data is on a node, with the services that use them.
-pub async fn newest_on(client: &Client, node: &NodeId) -> Outcome<Vec<(String, Vec<String>)>> {
-    let is_there = |known: &Known| known.volume.newest().is_some_and(|(newest, _)| newest == *node);
-    let volumes =
-        list(client).await?.into_iter().filter(|known| is_there(known) && !known.services.is_empty());
-    Ok(volumes.map(|known| (known.volume.spec.annotations.name, known.services)).collect())
-}

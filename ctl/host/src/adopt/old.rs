@@ -36,7 +36,7 @@ pub(super) fn items<'a>(spec: &'a Value, pointer: &str) -> &'a [Value] {
 pub(super) struct Record {
     /// True once all services of the move have run in this cluster.
     is_complete: bool,
-    /// True once the service was created in this cluster. Release 0.5.0 does not set it.
+    /// True once the service was created in this cluster. Some stored moves lack it.
     #[serde(default)]
     is_deployed: bool,
     mode: Value,

@@ -214,7 +214,7 @@ fn read_effective(spec: Value, networks: &[Network]) -> Result<ServiceSpec, Refu
 
 /// Adds the values without effect that the client has sent. Others may lose digits when the service is stored.
 fn with_sent(mut spec: ServiceSpec, sent: &Value) -> Result<ServiceSpec, Refused> {
-    // An older manager then refuses the ports with sources, where it would open them to all.
+    // As the managers store them, so that the comparison below holds.
     swarm_types::network::port_source::mark(&mut spec);
     let stored = ServiceSpec::try_from(v1::ServiceSpec::from(&spec));
     let stored = stored.map_err(|e| Refused::Invalid(e.to_string()))?;

@@ -78,7 +78,7 @@ pub(in crate::api) async fn started(daemon: &Daemon, mut found: Found) -> Found 
 }
 
 /// Replaces the selected containers of other nodes by the description of their node, and drops those that it has removed.
-/// A container stays as it is if its node does not respond within `limit`, or is older than 0.5.0.
+/// A container stays as it is if its node does not respond within `limit`.
 pub(super) async fn describe(
     daemon: &Daemon,
     all: &mut Vec<Found>,
@@ -143,25 +143,13 @@ pub(in crate::api) async fn signal(daemon: &Daemon, found: &Found, signal: i32) 
         ));
     }
     let request = v1::SignalTaskContainerRequest { task_id: found.task.id.to_string(), signal };
-    daemon.node(node)?.signal_task_container(request).await.map_err(|e| of_older_node(e, &name))?;
+    daemon.node(node)?.signal_task_container(request).await?;
     Ok(())
 }
 
 /// Removes a task's container that has exited.
 pub(in crate::api) async fn remove(daemon: &Daemon, found: &Found) -> Outcome<()> {
     let request = v1::RemoveTaskContainerRequest { task_id: found.task.id.to_string() };
-    let removed = daemon.node(found.route.as_str())?.remove_task_container(request).await;
-    removed.map(drop).map_err(|e| of_older_node(e, &found.task.full_name()))
-}
-
-fn of_older_node(error: tonic::Status, container: &str) -> Problem {
-    match swarm_proto::refusal::Refusal::of(&error) == Some(swarm_proto::refusal::Refusal::UnknownCall)
-        || error.code() == tonic::Code::Unimplemented
-    {
-        true => Problem::new(
-            StatusCode::CONFLICT,
-            format!("the node of container {container} needs swarmd 0.5.0 for this"),
-        ),
-        false => error.into(),
-    }
+    daemon.node(found.route.as_str())?.remove_task_container(request).await?;
+    Ok(())
 }

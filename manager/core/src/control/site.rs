@@ -139,7 +139,7 @@ mod tests {
                  `network create --ingress --subnet …`",
             ]
         );
-        // An older daemon does not describe its host, but its address is known.
+        // The host is not described, but its address is known.
         node.description.network.site.clear();
         node.status.addr = "10.9.0.4".into();
         let problems = problems(networks.iter(), &node);

@@ -215,7 +215,6 @@ fn change_all(draft: &mut Draft, choose: impl Fn(&[Domain], Vec<Domain>) -> Vec<
     let kept = Kept::all(&view);
     let around = around(&view, &kept);
     let mut is_unsettled = false;
-    // The present ones stay while an older manager takes part.
     for service in view.services().filter(|service| around.can_serve && has_labels(&service.spec)) {
         let read = of_labels(draft, draft.base(), &service.id, &service.spec, &around);
         let (present, own): (Vec<Domain>, Vec<Domain>) =

@@ -46,7 +46,7 @@ fn parse(text: &str, cluster: ClusterId) -> Option<PeerIdentity> {
     let (node, serial) = (words.next()?.parse().ok()?, words.next()?.to_owned());
     let mut time = || words.next()?.parse().ok().map(Timestamp);
     let (not_before, expires) = (time()?, time()?);
-    // Released managers forward only the calls of admins.
+    // An admin has no limits.
     let rights = words.next().map_or(Ok(Rights::default()), str::parse).ok()?;
     Some(PeerIdentity { node, role: Role::Admin, cluster, not_before, expires, serial, rights })
 }

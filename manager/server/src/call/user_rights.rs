@@ -28,8 +28,8 @@ use crate::monitoring::task_access::first_message;
 use crate::raft::state::ClusterState;
 pub(crate) use redact::without_arguments;
 
-/// Beginning of the path of a forwarded call with limited rights, which follow it. A released leader would ignore a header,
-/// but refuses a path that it does not have.
+/// Beginning of the path of a forwarded call with limited rights, which follow it. Unlike a header, it cannot be
+/// overlooked: an unknown path is refused.
 const LIMITED: &str = "/limited/";
 /// Arguments can make `ps` print the environments of processes.
 const LIST_PROCESSES: &str = "/swarm.v1.NodeApi/ListProcesses";

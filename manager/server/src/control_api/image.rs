@@ -122,7 +122,7 @@ pub(super) async fn put_login(
     let v1::RegistryAuth { username, password } =
         auth.ok_or_else(|| Status::invalid_argument("auth: missing"))?;
     let login = Login { username, password };
-    // Older clients name no image. The registry is derived from an image name, so any name in it will do.
+    // The image is optional. The registry is derived from an image name, so any name in it will do.
     let looked_up = if image.is_empty() { format!("{registry}/image") } else { image.clone() };
     let is_kept = shared
         .write(|draft, context| match registry_login::find(draft, &looked_up) {

@@ -9,6 +9,7 @@ use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::volume::control::Choice;
 use swarm_manager_core::volume::standby::{self, Settings};
 use swarm_manager_core::{control, volume};
+use swarm_proto::refusal::Refusal;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -146,11 +147,11 @@ async fn holders(shared: &Shared, view: &View, name: &str) -> Result<BTreeSet<No
         if let Ok(Some(own)) = &own
             && !own.containers.is_empty()
         {
-            return Err(Status::failed_precondition(format!(
-                "volume {name} is in use by container {} on node {}: remove that first",
-                own.containers.join(", "),
-                node.display_name()
-            )));
+            let (containers, node) = (own.containers.join(", "), node.display_name());
+            let why = format!(
+                "volume {name} is in use by container {containers} on node {node}: remove that first"
+            );
+            return Err(Refusal::InUse.mark(Status::failed_precondition(why)));
         }
         if !matches!(own, Ok(None)) {
             holders.insert(node.id);
@@ -168,7 +169,6 @@ pub(crate) async fn find_on(
     let mut client = shared.node_api(node).await?;
     let request = v1::ListOwnVolumesRequest { name: name.to_owned(), without_sizes: true };
     let volumes = client.list_own_volumes(request).await?.into_inner().volumes;
-    // A node of an older release returns all its volumes, whatever the requested name.
     Ok(volumes.into_iter().find(|own| own.name == name))
 }
 

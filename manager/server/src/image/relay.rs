@@ -1,4 +1,4 @@
-//! Passes an image from one node to another through the leader, for released nodes and for nodes that cannot connect to
+//! Passes an image from one node to another through the leader, for nodes that cannot connect to
 //! each other ([`crate::image::transfer`] is for all others). Nothing is stored on the way.
 
 use std::pin::Pin;

@@ -216,10 +216,8 @@ impl Lookup<'_> {
     }
 }
 
-/// Returns a client for the offers of a node. Released nodes answer them with `Unimplemented`, or are not called at all.
+/// Returns a client for the offers of a node.
 pub(crate) async fn client(shared: &Shared, node: NodeId) -> Result<NodeApiClient<Channel>, Status> {
-    if !shared.commands.answers_calls(node).is_ok_and(|answers| answers) {
-        return Err(Status::unavailable(format!("node {node} is not connected, or too old")));
-    }
+    shared.commands.check_connected(node).map_err(|e| Status::unavailable(e.to_string()))?;
     shared.node_api(node).await
 }

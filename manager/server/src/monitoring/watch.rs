@@ -47,7 +47,7 @@ impl Updates {
     async fn next(&mut self) -> Option<Notification> {
         match self {
             Updates::All(receiver) => loop {
-                // Released clients do not know stacks.
+                // The records of stacks are no objects of this stream.
                 match receiver.recv().await.ok()? {
                     Notification::Committed(event) if matches!(event.latest(), Object::Stack(_)) => {}
                     notification => break Some(notification),

@@ -63,13 +63,11 @@ impl NodeCalls {
     }
 
     /// Registers the channel of a connection that a node has opened; `None` if it was not requested, or no longer is.
-    /// Nodes of release 207b6d1 do not name the command, and have only a shared connection.
-    fn connected(&self, node: NodeId, command: Option<&str>, channel: Channel) -> Option<Open> {
+    fn connected(&self, node: NodeId, command: &str, channel: Channel) -> Option<Open> {
         let connections = self.lock();
-        let (id, connection) =
-            of_node(&connections, node).find(|(id, _)| command.is_none_or(|command| command == *id))?;
+        let connection = connections.get(&(node, command.to_owned()))?;
         connection.channel.send_replace(Some(channel));
-        Some(Open { id: id.clone(), channel: connection.channel.subscribe() })
+        Some(Open { id: command.to_owned(), channel: connection.channel.subscribe() })
     }
 
     fn forget(&self, node: NodeId, id: &str) {
@@ -150,7 +148,7 @@ impl Shared {
     pub(crate) fn serve_node(
         &self,
         node: NodeId,
-        command: Option<&str>,
+        command: &str,
         from: Streaming<v1::ServeBytes>,
     ) -> Pin<Box<dyn Stream<Item = Result<v1::ServeBytes, Status>> + Send>> {
         let (ours, wire) = tokio::io::duplex(byte_stream::WINDOW);
@@ -183,7 +181,7 @@ async fn attend(calls: Weak<NodeCalls>, node: NodeId, mut command: Running, clos
     tokio::select! {
         // Dropping the command makes the node close the connection.
         () = close.cancelled() => {}
-        _ = command.next() => if let Some(calls) = calls.upgrade() {
+        () = command.ended() => if let Some(calls) = calls.upgrade() {
             calls.forget(node, command.id());
         },
     }

@@ -1,5 +1,4 @@
-//! Calls of the leader to a node. [`Shared::node_client`] chooses the way: `NodeApi`, or for nodes of released versions the
-//! commands of their session ([`ReleasedNode`]).
+//! Calls of the leader to a node, for images, logs and networks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +17,6 @@ use v1::node_api_client::NodeApiClient;
 
 use crate::node::calls::Closed;
 use crate::node::commands::NotConnected;
-use crate::node::released::ReleasedNode;
 use crate::shared::Shared;
 
 /// Interval of progress reports while a node loads an archive.
@@ -87,50 +85,30 @@ pub(crate) enum ImageCall {
     Remove(v1::RemoveOwnImageRequest),
 }
 
-/// A connected node.
-pub(crate) trait NodeClient: Send + Sync {
-    /// Makes an [`ImageCall`]. The last message has `done` set.
-    fn image(&self, call: ImageCall) -> Messages<v1::ImageProgress>;
-    /// Lists the node's images.
-    fn list_images(&self) -> BoxFuture<'static, Result<Vec<v1::ImageInfo>, Failure>>;
-    /// Returns an archive with an image under this name only.
-    fn copy_image(&self, image: String) -> Messages<v1::CopyImageResponse>;
-    /// Compares the node's networks with the planned ones.
-    fn check_networks(
-        &self,
-        request: v1::CheckOwnNetworksRequest,
-    ) -> BoxFuture<'static, Result<v1::CheckOwnNetworksResponse, Failure>>;
-    /// Reads the logs of tasks.
-    fn read_logs(&self, request: v1::ReadLogsRequest) -> Messages<v1::ReadLogsResponse>;
-}
-
 impl Shared {
-    /// Returns a client for `node`, which uses the way of calling that the node's version offers.
+    /// Returns a client for `node`.
     ///
     /// # Errors
     /// If the node is not connected.
-    pub(crate) fn node_client(self: &Arc<Self>, node: NodeId) -> Result<Box<dyn NodeClient>, NotConnected> {
-        let shared = Arc::clone(self);
-        if self.commands.answers_calls(node)? {
-            return Ok(Box::new(CalledNode { shared, node }));
-        }
-        Ok(Box::new(ReleasedNode { shared, node }))
+    pub(crate) fn node_client(self: &Arc<Self>, node: NodeId) -> Result<NodeClient, NotConnected> {
+        self.commands.check_connected(node)?;
+        Ok(NodeClient { shared: Arc::clone(self), node })
     }
 }
 
 /// Returns the last message of an [`ImageCall`].
-pub(crate) fn done(images: Vec<String>) -> v1::ImageProgress {
+fn done(images: Vec<String>) -> v1::ImageProgress {
     v1::ImageProgress { done: true, images, ..v1::ImageProgress::default() }
 }
 
-/// Node that answers all calls of `NodeApi`.
+/// A connected node.
 #[derive(Clone)]
-struct CalledNode {
+pub(crate) struct NodeClient {
     shared: Arc<Shared>,
     node: NodeId,
 }
 
-impl CalledNode {
+impl NodeClient {
     /// Returns a client on the connection that short calls share.
     async fn client(&self) -> Result<NodeApiClient<Channel>, Failure> {
         self.shared.node_api(self.node).await.map_err(|_| Failure::Gone)
@@ -215,8 +193,9 @@ fn archive(
     })
 }
 
-impl NodeClient for CalledNode {
-    fn image(&self, call: ImageCall) -> Messages<v1::ImageProgress> {
+impl NodeClient {
+    /// Makes an [`ImageCall`]. The last message has `done` set.
+    pub(crate) fn image(&self, call: ImageCall) -> Messages<v1::ImageProgress> {
         let node = self.clone();
         match call {
             ImageCall::Load { transfer, protected_images } => node.load(transfer, protected_images),
@@ -226,14 +205,16 @@ impl NodeClient for CalledNode {
         }
     }
 
-    fn list_images(&self) -> BoxFuture<'static, Result<Vec<v1::ImageInfo>, Failure>> {
+    /// Lists the node's images.
+    pub(crate) fn list_images(&self) -> BoxFuture<'static, Result<Vec<v1::ImageInfo>, Failure>> {
         let node = self.clone();
         Box::pin(async move {
             Ok(node.client().await?.list_own_images(v1::ListOwnImagesRequest {}).await?.into_inner().images)
         })
     }
 
-    fn copy_image(&self, image: String) -> Messages<v1::CopyImageResponse> {
+    /// Returns an archive with an image under this name only.
+    pub(crate) fn copy_image(&self, image: String) -> Messages<v1::CopyImageResponse> {
         let node = self.clone();
         Box::pin(async_stream::try_stream! {
             let (mut client, _connection) = node.own_client().await?;
@@ -244,7 +225,8 @@ impl NodeClient for CalledNode {
         })
     }
 
-    fn check_networks(
+    /// Compares the node's networks with the planned ones.
+    pub(crate) fn check_networks(
         &self,
         request: v1::CheckOwnNetworksRequest,
     ) -> BoxFuture<'static, Result<v1::CheckOwnNetworksResponse, Failure>> {
@@ -252,7 +234,8 @@ impl NodeClient for CalledNode {
         Box::pin(async move { Ok(node.client().await?.check_own_networks(request).await?.into_inner()) })
     }
 
-    fn read_logs(&self, request: v1::ReadLogsRequest) -> Messages<v1::ReadLogsResponse> {
+    /// Reads the logs of tasks.
+    pub(crate) fn read_logs(&self, request: v1::ReadLogsRequest) -> Messages<v1::ReadLogsResponse> {
         let node = self.clone();
         Box::pin(async_stream::try_stream! {
             let (mut client, _connection) = node.own_client().await?;

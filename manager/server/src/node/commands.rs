@@ -1,26 +1,16 @@
-//! Commands to nodes: sent over the session of a node's agent, whose answers are returned to the caller. Only the
-//! leader has them; a new leader starts without any.
+//! Commands to nodes, which are sent over the sessions of their agents. Only the leader has them; a new leader starts without
+//! any.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
-/// Answer of a node to a command.
-#[derive(Debug)]
-pub enum Answer {
-    /// Result of a command.
-    Report(v1::ReportCommandRequest),
-    /// Log lines.
-    Logs(v1::PublishLogsRequest),
-}
+type Session = mpsc::UnboundedSender<v1::SessionMessage>;
 
-/// Most answers that wait for a slow reader; beyond that the agent has to wait.
-const WINDOW: usize = 64;
-
-/// Sends commands to nodes and returns their answers.
+/// Sends commands to nodes, and tells when they end.
 #[derive(Clone, Default)]
 pub struct CommandHub {
     inner: Arc<Mutex<Inner>>,
@@ -33,14 +23,10 @@ struct Inner {
     running: BTreeMap<String, Waiting>,
 }
 
-struct Session {
-    sender: mpsc::UnboundedSender<v1::SessionMessage>,
-    answers_calls: bool,
-}
-
 struct Waiting {
     node: NodeId,
-    answers: mpsc::Sender<Answer>,
+    /// Dropped when the command ends.
+    _runs: oneshot::Sender<()>,
 }
 
 /// Error: the node has no session, so no command can be sent.
@@ -52,34 +38,29 @@ pub struct NotConnected(pub NodeId);
 pub struct Running {
     id: String,
     hub: CommandHub,
-    answers: mpsc::Receiver<Answer>,
+    ended: oneshot::Receiver<()>,
 }
 
 impl CommandHub {
-    /// Registers `sender` as the way to send commands to `node`. `answers_calls`: as in `SessionRequest`.
-    pub fn connect(
-        &self,
-        node: NodeId,
-        sender: mpsc::UnboundedSender<v1::SessionMessage>,
-        answers_calls: bool,
-    ) {
+    /// Registers `session` as the way to send commands to `node`.
+    pub fn connect(&self, node: NodeId, session: Session) {
         let mut inner = self.lock();
         inner.forget_commands_of(node);
-        inner.nodes.insert(node, Session { sender, answers_calls });
+        inner.nodes.insert(node, session);
     }
 
-    /// True if `node` answers all calls of `NodeApi`; false if it is of a release that has commands for some of them.
+    /// Checks that `node` has a session.
     ///
     /// # Errors
-    /// If the node is not connected.
-    pub fn answers_calls(&self, node: NodeId) -> Result<bool, NotConnected> {
-        self.lock().nodes.get(&node).map(|session| session.answers_calls).ok_or(NotConnected(node))
+    /// If it has none.
+    pub fn check_connected(&self, node: NodeId) -> Result<(), NotConnected> {
+        self.lock().nodes.contains_key(&node).ok_or(NotConnected(node))
     }
 
     /// Removes the session of `node`, unless a newer one has replaced it.
-    pub fn disconnect(&self, node: NodeId, session: &mpsc::UnboundedSender<v1::SessionMessage>) {
+    pub fn disconnect(&self, node: NodeId, session: &Session) {
         let mut inner = self.lock();
-        if inner.nodes.get(&node).is_some_and(|s| s.sender.same_channel(session)) {
+        if inner.nodes.get(&node).is_some_and(|s| s.same_channel(session)) {
             inner.nodes.remove(&node);
             inner.forget_commands_of(node);
         }
@@ -100,17 +81,19 @@ impl CommandHub {
         let mut inner = self.lock();
         inner.next_id += 1;
         let id = format!("c{}", inner.next_id);
-        let (answers, receiver) = mpsc::channel(WINDOW);
+        let (runs, ended) = oneshot::channel();
         let message = v1::Command { id: id.clone(), command: Some(command) };
         inner.send(node, message)?;
-        inner.running.insert(id.clone(), Waiting { node, answers });
-        Ok(Running { id, hub: self.clone(), answers: receiver })
+        inner.running.insert(id.clone(), Waiting { node, _runs: runs });
+        Ok(Running { id, hub: self.clone(), ended })
     }
 
-    /// Returns the channel for the answers of `node` to command `id`; `None` if the caller no longer waits.
-    pub fn answers(&self, node: NodeId, id: &str) -> Option<mpsc::Sender<Answer>> {
-        let inner = self.lock();
-        inner.running.get(id).filter(|w| w.node == node).map(|w| w.answers.clone())
+    /// Notes that `node` has ended its command `id`.
+    pub fn end(&self, node: NodeId, id: &str) {
+        let mut inner = self.lock();
+        if inner.running.get(id).is_some_and(|waiting| waiting.node == node) {
+            inner.running.remove(id);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -122,10 +105,10 @@ impl Inner {
     fn send(&self, node: NodeId, command: v1::Command) -> Result<(), NotConnected> {
         let message = v1::SessionMessage { message: Some(v1::session_message::Message::Command(command)) };
         let session = self.nodes.get(&node).ok_or(NotConnected(node))?;
-        session.sender.send(message).map_err(|_| NotConnected(node))
+        session.send(message).map_err(|_| NotConnected(node))
     }
 
-    /// Removes the commands of a node; their readers get the end of the answers.
+    /// Ends the commands of a node.
     fn forget_commands_of(&mut self, node: NodeId) {
         self.running.retain(|_, waiting| waiting.node != node);
     }
@@ -136,9 +119,10 @@ impl Running {
     pub fn id(&self) -> &str {
         &self.id
     }
-    /// Returns the next answer; `None` if the node has disconnected.
-    pub async fn next(&mut self) -> Option<Answer> {
-        self.answers.recv().await
+
+    /// Waits until the node has ended the command, or has disconnected.
+    pub async fn ended(&mut self) {
+        let _closed = (&mut self.ended).await;
     }
 }
 
@@ -155,39 +139,45 @@ impl Drop for Running {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
-    fn list() -> v1::command::Command {
-        v1::command::Command::ListImages(v1::ListNodeImages {})
+    const OPEN: v1::command::Command = v1::command::Command::OpenCalls(v1::OpenCalls {});
+
+    #[test]
+    fn only_its_node_ends_a_command() {
+        let hub = CommandHub::default();
+        let (session, _messages) = mpsc::unbounded_channel();
+        hub.connect("n".into(), session);
+        let mut running = hub.run("n".into(), OPEN).unwrap();
+        hub.end("other".into(), running.id());
+        assert_eq!(running.ended().now_or_never(), None);
+        hub.end("n".into(), running.id());
+        assert_eq!(running.ended().now_or_never(), Some(()));
     }
 
-    #[tokio::test]
-    async fn answers_reach_the_caller_and_only_from_that_node() {
+    #[test]
+    fn a_dropped_command_is_cancelled() {
         let hub = CommandHub::default();
         let (session, mut messages) = mpsc::unbounded_channel();
-        hub.connect("n".into(), session, true);
-        let mut running = hub.run("n".into(), list()).unwrap();
-        let id = match messages.recv().await.unwrap().message {
-            Some(v1::session_message::Message::Command(c)) => c.id,
+        hub.connect("n".into(), session);
+        drop(hub.run("n".into(), OPEN).unwrap());
+        let sent = std::iter::from_fn(|| match messages.try_recv().ok()?.message? {
+            v1::session_message::Message::Command(command) => command.command,
             other => panic!("{other:?}"),
-        };
-        assert!(hub.answers("other".into(), &id).is_none());
-        let report = v1::ReportCommandRequest { done: true, ..Default::default() };
-        hub.answers("n".into(), &id).unwrap().send(Answer::Report(report)).await.unwrap();
-        assert!(matches!(running.next().await, Some(Answer::Report(r)) if r.done));
-        drop(running);
-        assert!(hub.answers("n".into(), &id).is_none());
-        assert!(messages.recv().await.is_some(), "the node is told to stop");
+        });
+        assert_eq!(Vec::from_iter(sent), [OPEN, v1::command::Command::Cancel("c1".into())]);
     }
 
-    #[tokio::test]
-    async fn a_lost_node_ends_its_commands() {
+    #[test]
+    fn a_lost_node_ends_its_commands() {
         let hub = CommandHub::default();
-        assert_eq!(hub.run("n".into(), list()).err(), Some(NotConnected("n".into())));
+        assert_eq!(hub.run("n".into(), OPEN).err(), Some(NotConnected("n".into())));
         let (session, _messages) = mpsc::unbounded_channel();
-        hub.connect("n".into(), session.clone(), true);
-        let mut running = hub.run("n".into(), list()).unwrap();
+        hub.connect("n".into(), session.clone());
+        let mut running = hub.run("n".into(), OPEN).unwrap();
         hub.disconnect("n".into(), &session);
-        assert!(running.next().await.is_none());
+        assert_eq!(running.ended().now_or_never(), Some(()));
     }
 }

@@ -4,12 +4,12 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::Stream;
 use swarm_manager_core::leader::{Input, SessionInput};
 use swarm_manager_core::node::dispatcher::duplicate::{Claim, PROBE_PERIOD, Verdict};
 use swarm_manager_core::node::dispatcher::limits::{self, TooLarge};
 use swarm_manager_core::version;
-use swarm_proto::{CHUNK_BYTES, COMMAND_METADATA, v1};
+use swarm_proto::{COMMAND_METADATA, v1};
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::set::NetworkReport;
 use swarm_types::node::NodeDescription;
@@ -25,7 +25,6 @@ use crate::call::peer::Peer;
 use crate::call::status::malformed;
 use crate::image::relay::ArchiveStream;
 use crate::image::{self, build_step};
-use crate::node::commands::Answer;
 use crate::node::session_body::SessionBody;
 use crate::node::sessions::{SessionSender, send};
 use crate::shared::Shared;
@@ -144,7 +143,6 @@ type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::SessionMessage, Status
 #[tonic::async_trait]
 impl v1::dispatcher_server::Dispatcher for DispatcherApi {
     type SessionStream = SessionStream;
-    type FetchArchiveStream = ArchiveStream;
     type FetchImageStream = ArchiveStream;
     type ServeStream = Pin<Box<dyn Stream<Item = Result<v1::ServeBytes, Status>> + Send>>;
 
@@ -155,8 +153,10 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         let node = caller(&request)?;
         self.must_lead()?;
         let command = request.metadata().get(COMMAND_METADATA).and_then(|id| id.to_str().ok());
-        let command = command.map(str::to_owned);
-        Ok(Response::new(self.shared.serve_node(node, command.as_deref(), request.into_inner())))
+        let command = command
+            .ok_or_else(|| Status::invalid_argument(format!("{COMMAND_METADATA}: missing")))?
+            .to_owned();
+        Ok(Response::new(self.shared.serve_node(node, &command, request.into_inner())))
     }
 
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<SessionStream>, Status> {
@@ -164,7 +164,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         self.must_lead()?;
         let remote = request.extensions().get::<Peer>().and_then(|p| p.remote);
         let addr = remote.map(|a| a.ip().to_canonical().to_string()).unwrap_or_default();
-        let v1::SessionRequest { description, answers_calls, instance, is_copy } = request.into_inner();
+        let v1::SessionRequest { description, instance, is_copy, .. } = request.into_inner();
         let description = description.ok_or_else(|| Status::invalid_argument("description: missing"))?;
         let description: NodeDescription = description.try_into().map_err(malformed)?;
         if let Err(e) = limits::description(&description) {
@@ -185,7 +185,7 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         let (sender, messages) = mpsc::unbounded_channel();
         send(&sender, Message::Registered(self.shared.registered(&node, &session, term)));
         self.shared.sessions.open(node, session, sender.clone());
-        self.shared.commands.connect(node, sender.clone(), answers_calls);
+        self.shared.commands.connect(node, sender.clone());
         let registration = Registration { shared: self.shared.clone(), node, session, sender };
         let description = Box::new(description);
         let registered = SessionInput::Registered { session, description, addr };
@@ -266,53 +266,15 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         Ok(Response::new(v1::GoodbyeResponse {}))
     }
 
-    async fn publish_logs(
-        &self,
-        request: Request<Streaming<v1::PublishLogsRequest>>,
-    ) -> Result<Response<v1::PublishLogsResponse>, Status> {
-        let node = caller(&request)?;
-        self.must_lead()?;
-        let mut batches = request.into_inner();
-        while let Some(batch) = batches.message().await? {
-            let Some(reader) = self.shared.commands.answers(node, &batch.command_id) else {
-                return Err(Status::cancelled("the reader of these logs has disconnected"));
-            };
-            // A slow reader makes the agent wait here.
-            if reader.send(Answer::Logs(batch)).await.is_err() {
-                return Err(Status::cancelled("the reader of these logs has disconnected"));
-            }
-        }
-        Ok(Response::new(v1::PublishLogsResponse {}))
-    }
-
     async fn report_command(
         &self,
         request: Request<v1::ReportCommandRequest>,
     ) -> Result<Response<v1::ReportCommandResponse>, Status> {
         let (node, _) = self.session_of(&request, &request.get_ref().session_id)?;
         let report = request.into_inner();
-        if let Some(reader) = self.shared.commands.answers(node, &report.command_id) {
-            // The caller may have disconnected, and needs no answer then.
-            let _gone = reader.send(Answer::Report(report)).await;
-        }
+        tracing::debug!(node.id = %node, error = report.error, "a command has ended");
+        self.shared.commands.end(node, &report.command_id);
         Ok(Response::new(v1::ReportCommandResponse {}))
-    }
-
-    async fn fetch_archive(
-        &self,
-        request: Request<v1::FetchArchiveRequest>,
-    ) -> Result<Response<ArchiveStream>, Status> {
-        self.session_of(&request, &request.get_ref().session_id)?;
-        let id = &request.get_ref().transfer_id;
-        let path = self.shared.transfers.path(id);
-        let path = path.ok_or_else(|| Status::not_found(format!("there is no transfer {id}")))?;
-        let file = tokio::fs::File::open(&path).await;
-        let file = file.map_err(|e| Status::internal(format!("open the archive {}: {e}", path.display())))?;
-        let chunks = tokio_util::io::ReaderStream::with_capacity(file, CHUNK_BYTES);
-        Ok(Response::new(Box::pin(chunks.map(|chunk| match chunk {
-            Ok(data) => Ok(v1::ArchiveChunk { data }),
-            Err(e) => Err(Status::internal(format!("read the archive: {e}"))),
-        }))))
     }
 
     async fn find_image_source(
@@ -354,16 +316,6 @@ impl v1::dispatcher_server::Dispatcher for DispatcherApi {
         self.session_of(&request, &request.get_ref().session_id)?;
         let images = image::of_services(&self.shared.state.view());
         Ok(Response::new(v1::ListServiceImagesResponse { images }))
-    }
-
-    async fn send_archive(
-        &self,
-        request: Request<Streaming<v1::SendArchiveRequest>>,
-    ) -> Result<Response<v1::SendArchiveResponse>, Status> {
-        let node = caller(&request)?;
-        self.must_lead()?;
-        self.shared.sent_images.take(node, request.into_inner()).await?;
-        Ok(Response::new(v1::SendArchiveResponse {}))
     }
 }
 

@@ -32,7 +32,7 @@ use tonic::{Status, Streaming};
 use v1::volume_backup_progress::Step;
 
 use crate::shared::Shared;
-use crate::volume::moving::{lost, outdated};
+use crate::volume::moving::lost;
 
 pub(crate) use cluster::Copies;
 pub(crate) use restore::{CheckedRestore, start as restore};
@@ -178,7 +178,7 @@ async fn list_on(shared: &Arc<Shared>, node: NodeId) -> Result<v1::ListSavedVolu
     let request = v1::ListSavedVolumesRequest { repository, create: false };
     let answer = timeout(PATIENCE, client.list_saved_volumes(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("the node did not respond in time"))?;
-    Ok(answer.map_err(|e| outdated(shared, node, e, "save volumes"))?.into_inner())
+    Ok(answer.map_err(lost)?.into_inner())
 }
 
 /// Returns the nodes that can reach the repository, this one first. Drained nodes have no volumes in use: they need no place for

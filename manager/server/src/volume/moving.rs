@@ -30,7 +30,7 @@ use v1::move_volume_progress::Step;
 
 use crate::call::status::denied;
 use crate::shared::Shared;
-pub(crate) use transfer::{AGAIN, Route, connect, lost, outdated, pulls};
+pub(crate) use transfer::{AGAIN, Route, connect, lost, pulls};
 use transfer::{Pass, Transfer};
 
 /// Most messages that wait for a slow receiver; beyond that the sender has to wait.
@@ -294,7 +294,7 @@ impl Move {
         let mut base = volume::moving::base(volume, &self.moving);
         drop(view);
         loop {
-            let mut transfer = route.transfer(&self.shared, &self.name, needs_reflinks).await?;
+            let mut transfer = route.transfer(&self.name, needs_reflinks).await?;
             let pass = Pass { in_use: true, base, ..Pass::default() };
             match transfer.pass(pass, |bytes| self.report(Step::Copying, bytes)).await {
                 Err(e) if e.code() == Code::NotFound && base.is_some() => base = None,

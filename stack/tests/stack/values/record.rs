@@ -1,6 +1,5 @@
-//! Generates the cases, and runs Docker's clients and 0.5.0 on them.
+//! Generates the cases, and runs Docker's clients on them.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -43,24 +42,13 @@ impl Generator {
 struct Programs {
     compose: PathBuf,
     docker: PathBuf,
-    released: PathBuf,
 }
 
 impl Programs {
-    /// Finds the programs, and unpacks that of the release into `dir`.
-    fn find(dir: &Path) -> Programs {
+    fn find() -> Programs {
         let path =
             |name: &str| PathBuf::from(std::env::var_os(name).unwrap_or_else(|| panic!("{name} is not set")));
-        let release = path("SWARM_RELEASED_VALUES");
-        let mut released = release.join("swarmctl");
-        if !released.exists() {
-            let unpacked = Command::new("xz").arg("-dc").arg(release.join("swarmctl.xz")).output().unwrap();
-            assert!(unpacked.status.success(), "{} has no swarmctl", release.display());
-            released = dir.join("swarmctl");
-            std::fs::write(&released, unpacked.stdout).unwrap();
-            std::fs::set_permissions(&released, PermissionsExt::from_mode(0o755)).unwrap();
-        }
-        Programs { compose: path("SWARM_COMPOSE"), docker: path("SWARM_DOCKER"), released }
+        Programs { compose: path("SWARM_COMPOSE"), docker: path("SWARM_DOCKER") }
     }
 
     fn record(&self, case: Case, dir: &Path) -> Recorded {
@@ -70,8 +58,6 @@ impl Programs {
         let recorded = Recorded {
             compose: unescaped(run(&self.compose, "-p a config --format json", dir)),
             docker_stack: run(&self.docker, "stack config -c compose.yaml", dir),
-            released_compose: unescaped(run(&self.released, "compose -p a config --format json", dir)),
-            released_stack: unescaped(run(&self.released, "stack config -c compose.yaml", dir)),
             case,
         };
         std::fs::remove_dir_all(dir).unwrap();
@@ -82,8 +68,7 @@ impl Programs {
 fn run(program: &Path, words: &str, dir: &Path) -> Reading {
     let mut command = Command::new(program);
     command.args(words.split(' ')).current_dir(dir).env_clear().envs(VARIABLES);
-    // A plugin of this machine would run in place of `swarmctl compose`.
-    let output = command.env("HOME", dir).env("SWARM_PLUGIN_PATH", "").output().unwrap();
+    let output = command.env("HOME", dir).output().unwrap();
     if !output.status.success() {
         return None;
     }
@@ -98,7 +83,7 @@ fn run(program: &Path, words: &str, dir: &Path) -> Reading {
 #[ignore = "takes minutes: cargo xtask prove values"]
 fn the_recording_is_that_of_the_programs() {
     let dir = tempfile::tempdir().unwrap();
-    let programs = Programs::find(dir.path());
+    let programs = Programs::find();
     let mut generator = Generator(IdSource::new(Seed(1)));
     let lines = (0..CASES).map(|_| programs.record(generator.case(), &dir.path().join("a")).line());
     expect_test::expect_file!["recorded.jsonl"].assert_eq(&lines.collect::<String>());

@@ -47,8 +47,7 @@ export async function followEvents(
   const receive = ({ message }: EventsResponse) => {
     if (message.case !== "event") return;
     after = message.value.position;
-    // Older managers do not know the option.
-    if ((withoutTasks && message.value.type === "task") || !isWanted(message.value)) return;
+    if (!isWanted(message.value)) return;
     if (events.push(message.value) > most) events.shift();
     if (!isPending) requestAnimationFrame(draw);
     isPending = true;

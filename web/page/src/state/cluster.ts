@@ -117,7 +117,7 @@ export const specImage = ({ service }: ServiceView) =>
   withoutDigest(service.spec?.task?.container?.image ?? "");
 export const imageOf = (task: Task) => withoutDigest(task.spec?.container?.image ?? "");
 
-/** Returns the images of the running tasks. Without any, or from older managers, that of the spec. */
+/** Returns the images of the running tasks. Without any, that of the spec. */
 export function runningImages(view: ServiceView): string[] {
   const images = view.cells.filter((cell) => cell.look === "running").map((cell) => imageOf(cell.task));
   return images.some(Boolean) ? [...new Set(images)] : [specImage(view)];

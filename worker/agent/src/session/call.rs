@@ -11,8 +11,8 @@ use swarm_types::task::state::TaskState;
 use swarm_worker_core::backoff::PATIENCE;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use v1::dispatcher_client::DispatcherClient;
 
 use super::SessionError;
@@ -72,8 +72,6 @@ pub(super) async fn report_networks(
     };
     match timeout(limit, client.update_network_status(request)).await {
         Ok(Ok(_)) => Ok(()),
-        // Managers of versions without networks do not have this call.
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(()),
         Ok(Err(status)) => Err(refused(call, &addr, status)),
         Err(_) => Err(SessionError::CallTimeout { call, addr }),
     }

@@ -6,17 +6,21 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use swarm_proto::{LEADER_METADATA, v1};
+use hyper_util::rt::TokioIo;
+use swarm_proto::{LEADER_METADATA, byte_stream, v1};
 use swarm_types::id::TaskId;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::volume::standby::Lease;
+use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
 use v1::dispatcher_server::{Dispatcher, DispatcherServer};
+use v1::node_api_client::NodeApiClient;
 use v1::session_message::Message;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -37,16 +41,15 @@ pub(crate) struct State {
     pub(crate) heartbeats: u64,
     pub(crate) goodbyes: u64,
     pub(crate) descriptions: Vec<v1::NodeDescription>,
-    pub(crate) reports: Vec<v1::ReportCommandRequest>,
     pub(crate) networks: Vec<v1::UpdateNetworkStatusRequest>,
-    pub(crate) lines: Vec<String>,
-    pub(crate) log_ends: Vec<v1::PublishLogsRequest>,
     /// Answers by task; `None`: the manager does not have the call.
     pub(crate) leases: Option<BTreeMap<&'static str, Lease>>,
     /// True to delay those answers.
     pub(crate) holds_leases: bool,
     pub(crate) renewals: Vec<v1::RenewLeasesRequest>,
     version: u64,
+    /// Connection that the agent has opened for calls.
+    calls: Option<DuplexStream>,
     out: Option<Out>,
 }
 
@@ -124,8 +127,15 @@ impl Manager {
         self.send(message);
     }
 
-    pub(crate) fn command(&self, id: &str, command: v1::command::Command) {
-        self.send(Message::Command(v1::Command { id: id.into(), command: Some(command) }));
+    /// Returns a client of the agent, once that has handled all earlier messages.
+    pub(crate) async fn node_api(&self) -> NodeApiClient<Channel> {
+        let command = Some(v1::command::Command::OpenCalls(v1::OpenCalls {}));
+        self.send(Message::Command(v1::Command { id: "c".into(), command }));
+        let mut connection = Some(wait_for("a connection for calls", || self.state().calls.take()).await);
+        let connect = tower::service_fn(move |_| {
+            std::future::ready(connection.take().map(TokioIo::new).ok_or("the agent has disconnected"))
+        });
+        NodeApiClient::new(Endpoint::from_static("http://node").connect_with_connector_lazy(connect))
     }
 
     pub(crate) async fn task_is(&self, id: &str, state: TaskState) -> TaskStatus {
@@ -183,8 +193,7 @@ impl State {
 #[tonic::async_trait]
 impl Dispatcher for Manager {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::SessionMessage, Status>> + Send>>;
-    type FetchArchiveStream = Pin<Box<dyn Stream<Item = Result<v1::ArchiveChunk, Status>> + Send>>;
-    type FetchImageStream = Self::FetchArchiveStream;
+    type FetchImageStream = Pin<Box<dyn Stream<Item = Result<v1::ArchiveChunk, Status>> + Send>>;
     type ServeStream = Pin<Box<dyn Stream<Item = Result<v1::ServeBytes, Status>> + Send>>;
 
     async fn list_service_images(
@@ -217,8 +226,10 @@ impl Dispatcher for Manager {
     }
 
     /// The tests in this folder do not call the node.
-    async fn serve(&self, _: Request<tonic::Streaming<v1::ServeBytes>>) -> Answer<Self::ServeStream> {
-        Err(Status::unimplemented("serve"))
+    async fn serve(&self, request: Request<Streaming<v1::ServeBytes>>) -> Answer<Self::ServeStream> {
+        let (ours, wire) = tokio::io::duplex(byte_stream::WINDOW);
+        self.state().calls = Some(ours);
+        Ok(Response::new(byte_stream::carry(wire, request.into_inner()).map(Ok).boxed()))
     }
 
     async fn session(&self, request: Request<v1::SessionRequest>) -> Answer<Self::SessionStream> {
@@ -298,57 +309,14 @@ impl Dispatcher for Manager {
         Ok(Response::new(v1::GoodbyeResponse {}))
     }
 
-    async fn publish_logs(
-        &self,
-        request: Request<Streaming<v1::PublishLogsRequest>>,
-    ) -> Answer<v1::PublishLogsResponse> {
-        let mut messages = request.into_inner();
-        while let Some(message) = messages.message().await? {
-            let mut state = self.state();
-            for line in &message.lines {
-                state.lines.push(format!(
-                    "{}@{} {}",
-                    line.task_id,
-                    line.node_id,
-                    String::from_utf8_lossy(&line.data)
-                ));
-            }
-            if message.end {
-                state.log_ends.push(message);
-            }
-        }
-        Ok(Response::new(v1::PublishLogsResponse {}))
-    }
-
     async fn report_command(
         &self,
-        request: Request<v1::ReportCommandRequest>,
+        _: Request<v1::ReportCommandRequest>,
     ) -> Answer<v1::ReportCommandResponse> {
-        self.state().reports.push(request.into_inner());
         Ok(Response::new(v1::ReportCommandResponse {}))
-    }
-
-    async fn fetch_archive(
-        &self,
-        request: Request<v1::FetchArchiveRequest>,
-    ) -> Answer<Self::FetchArchiveStream> {
-        let name = request.into_inner().transfer_id;
-        if name == "none" {
-            return Err(Status::not_found("no such transfer"));
-        }
-        let chunks =
-            ["loaded/", &name, ":1"].map(|text| Ok(v1::ArchiveChunk { data: text.to_owned().into() }));
-        Ok(Response::new(futures::stream::iter(chunks).boxed()))
     }
 
     async fn fetch_image(&self, _: Request<v1::FetchImageRequest>) -> Answer<Self::FetchImageStream> {
         Err(Status::not_found("no node has this image"))
-    }
-
-    async fn send_archive(
-        &self,
-        _: Request<tonic::Streaming<v1::SendArchiveRequest>>,
-    ) -> Answer<v1::SendArchiveResponse> {
-        Err(Status::not_found("no such transfer"))
     }
 }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use dispatcher::{Manager, wait_for};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, StreamExt};
 use swarm_proto::{Traffic, v1};
 use swarm_types::id::{Seed, TaskId};
 use swarm_types::task::state::TaskState;
@@ -23,7 +24,6 @@ use swarm_worker_executor::{ExecError, Executor, LogStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
-use v1::command::Command;
 
 /// Clock that starts at a time in 2026 and advances normally.
 struct TestClock(Instant);
@@ -388,6 +388,20 @@ async fn leaving_says_goodbye_and_removes_everything() {
     assert!(world.executor.containers().is_empty());
 }
 
+/// Returns the lines of the task `t1`.
+async fn logs(world: &World, tail: i64, follow: bool) -> BoxStream<'static, String> {
+    let options = Some(v1::LogOptions { tail, follow, ..v1::LogOptions::default() });
+    let request =
+        v1::ReadLogsRequest { task_ids: vec!["t1".into()], options, ..v1::ReadLogsRequest::default() };
+    let batches = world.manager.node_api().await.read_logs(request).await.unwrap().into_inner();
+    let lines = batches.flat_map(|batch| {
+        let batch = batch.unwrap();
+        assert_eq!(batch.warnings, [""; 0]);
+        stream::iter(batch.lines)
+    });
+    lines.map(|line| format!("{} {}", line.task_id, String::from_utf8_lossy(&line.data))).boxed()
+}
+
 #[tokio::test]
 async fn logs_are_sent_up() {
     let world = World::new().await;
@@ -396,30 +410,13 @@ async fn logs_are_sent_up() {
     let _node = world.node();
     world.manager.want("t1", "image:1", TaskState::Running);
     world.manager.task_is("t1", TaskState::Running).await;
-    let logs = |tail, follow| {
-        let options = v1::LogOptions { tail, follow, ..v1::LogOptions::default() };
-        let task_ids = vec!["t1".into(), "unknown".into()];
-        Command::StreamLogs(v1::StreamLogs { task_ids, options: Some(options) })
-    };
-    world.manager.command("c1", logs(-1, false));
-    let end = world.manager.until("end of logs", |s| s.log_ends.first().cloned()).await;
-    assert_eq!((end.command_id.as_str(), end.warnings.len()), ("c1", 0));
-    {
-        let mut state = world.manager.state();
-        let lines = std::mem::take(&mut state.lines);
-        assert_eq!(lines.len(), 1000);
-        assert_eq!((lines[0].as_str(), lines[999].as_str()), ("t1@node1 line 1", "t1@node1 line 1000"));
-    }
-    world.manager.command("c2", logs(2, true));
-    world.manager.until("the tail", |s| (s.lines.len() == 2).then_some(())).await;
+    let lines: Vec<String> = logs(&world, -1, false).await.collect().await;
+    assert_eq!(lines.len(), 1000);
+    assert_eq!((lines[0].as_str(), lines[999].as_str()), ("t1 line 1", "t1 line 1000"));
+    let mut followed = logs(&world, 2, true).await;
+    assert_eq!(followed.by_ref().take(2).collect::<Vec<_>>().await, ["t1 line 999", "t1 line 1000"]);
     world.executor.say("t1".into(), LogStream::Stderr, "new");
-    let last = world.manager.until("a new line", |s| s.lines.get(2).cloned()).await;
-    assert_eq!(last, "t1@node1 new");
-    world.manager.command("c2", Command::Cancel("c2".into()));
-    world.executor.say("t1".into(), LogStream::Stdout, "unread");
-    // The answer to a third command comes after everything that the second command sent, so the second one is over.
-    world.manager.command("c3", logs(1, false));
-    world.manager.until("the last line", |s| (s.lines.last()? == "t1@node1 unread").then_some(())).await;
+    assert_eq!(followed.next().await.unwrap(), "t1 new");
 }
 
 #[tokio::test]
@@ -434,45 +431,36 @@ async fn logs_of_a_task_that_has_not_started_come_when_it_has() {
     world.executor.script("image:1", script);
     let _node = world.node();
     world.session(1).await;
-    let options = v1::LogOptions { tail: -1, follow: true, ..v1::LogOptions::default() };
-    let logs = v1::StreamLogs { task_ids: vec!["t1".into()], options: Some(options) };
     // Request the log before the task itself is known.
-    world.manager.command("c1", Command::StreamLogs(logs));
+    let lines = logs(&world, -1, true).await;
     world.manager.want("t1", "image:1", TaskState::Running);
-    world.manager.until("the end of the logs", |s| s.log_ends.first().cloned()).await;
-    assert_eq!(world.manager.state().lines, ["t1@node1 hello"]);
+    assert_eq!(lines.collect::<Vec<_>>().await, ["t1 hello"]);
 }
 
 #[tokio::test]
-async fn image_commands_are_performed_and_answered() {
+async fn calls_for_images_are_answered() {
     let world = World::new().await;
     let _node = world.node();
     world.session(1).await;
+    let mut api = world.manager.node_api().await;
+    let tags = |images: Vec<v1::ImageInfo>| Vec::from_iter(images.into_iter().flat_map(|image| image.tags));
+    let piece = |text: &'static str| v1::LoadOwnImagesRequest { data: text.into(), ..Default::default() };
+    let loaded = api.load_own_images(stream::iter(["loaded/", "x:1"].map(piece))).await.unwrap();
+    assert_eq!(tags(loaded.into_inner().images), ["loaded/x:1"]);
+
     let pull =
-        |image: &str, auth| Command::PullImage(v1::PullImage { image: image.into(), auth, only_look: false });
+        |image: &str, auth| v1::PullOwnImageRequest { image: image.into(), auth, ..Default::default() };
+    api.pull_own_image(pull("pulled:1", None)).await.unwrap();
     let auth = v1::RegistryAuth { username: "me".into(), password: "secret".into() };
-    let commands = [
-        ("load", Command::LoadImage(v1::LoadImage { transfer_id: "x".into() })),
-        ("no-load", Command::LoadImage(v1::LoadImage { transfer_id: "none".into() })),
-        ("pull", pull("pulled:1", None)),
-        ("auth", pull("private:1", Some(auth))),
-        ("list", Command::ListImages(v1::ListNodeImages {})),
-        ("rm", Command::RemoveImage(v1::RemoveNodeImage { image: "pulled:1".into(), force: false })),
-        ("no-rm", Command::RemoveImage(v1::RemoveNodeImage { image: "pulled:1".into(), force: false })),
-    ];
-    let mut answers = Vec::new();
-    for (n, (id, command)) in commands.into_iter().enumerate() {
-        world.manager.command(id, command);
-        let report = world.manager.until(id, |s| s.reports.get(n).cloned()).await;
-        assert!(report.done && report.command_id == id);
-        let images: Vec<_> = report.images.iter().flat_map(|i| i.tags.clone()).collect();
-        answers.push(format!("{id}: {} {} {}", report.names.join(","), images.join(","), report.error));
-    }
-    assert_eq!(answers[0].trim(), "load: loaded/x:1");
-    assert_eq!(answers[1], "no-load:   fetch archive: no such transfer");
-    assert_eq!(answers[2].trim(), "pull: pulled:1");
-    assert!(answers[3].contains("credentials are not supported") && !answers[3].contains("secret"));
-    assert_eq!(answers[4].trim(), "list:  loaded/x:1,pulled:1");
-    assert!(answers[5].starts_with("rm: Untagged: pulled:1,Deleted: sha256:"));
-    assert_eq!(answers[6], "no-rm:   no such image: pulled:1");
+    let refused = api.pull_own_image(pull("private:1", Some(auth))).await.unwrap_err();
+    assert!(
+        refused.message().contains("credentials are not supported") && !refused.message().contains("secret")
+    );
+    let listed = api.list_own_images(v1::ListOwnImagesRequest {}).await.unwrap();
+    assert_eq!(tags(listed.into_inner().images), ["loaded/x:1", "pulled:1"]);
+
+    let remove = v1::RemoveOwnImageRequest { image: "pulled:1".into(), force: false };
+    let removed = api.remove_own_image(remove.clone()).await.unwrap().into_inner().removed;
+    assert!(removed.join(",").starts_with("Untagged: pulled:1,Deleted: sha256:"), "{removed:?}");
+    assert_eq!(api.remove_own_image(remove).await.unwrap_err().message(), "no such image: pulled:1");
 }

@@ -3,7 +3,6 @@
 use swarm_proto::v1;
 use swarm_types::network::set::{NetworkDifference, NetworkProblem};
 use swarm_types::task::state::TaskState;
-use v1::command::Command;
 use v1::session_message::Message;
 
 use super::World;
@@ -42,8 +41,7 @@ async fn sets_are_applied_reported_and_outlive_the_daemon_and_the_managers() {
     for n in 8..20 {
         world.manager.send(networks(Some(n), n + 1, n));
     }
-    world.manager.command("c", Command::CheckNetworks(v1::CheckNodeNetworks::default()));
-    world.manager.until("all was read", |s| (s.reports.len() == 1).then_some(())).await;
+    world.manager.node_api().await;
     assert_eq!(world.epoch(), Some(2));
     world.executor.fake_networks().stick(false);
     world.applied(20).await;
@@ -119,7 +117,7 @@ async fn problems_keys_and_differences_are_told() {
 
     fake.change_status(|status| status.problems.push(problem));
     fake.differ(vec![NetworkDifference { place: "web".into(), what: "route".into(), how: "missing".into() }]);
-    world.manager.command("check", Command::CheckNetworks(v1::CheckNodeNetworks::default()));
-    let answer = world.manager.until("an answer", |s| s.reports.first().cloned()).await;
+    let mut api = world.manager.node_api().await;
+    let answer = api.check_own_networks(v1::CheckOwnNetworksRequest::default()).await.unwrap().into_inner();
     assert_eq!((answer.differences[0].how.as_str(), answer.problems.len()), ("missing", 1));
 }

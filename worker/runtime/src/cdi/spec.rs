@@ -116,7 +116,7 @@ pub(super) fn parse(content: &[u8]) -> Result<Option<Spec>, String> {
     if text.trim().is_empty() {
         return Ok(None);
     }
-    // YAML 1.1, which Go reads, has octal numbers such as 0660. Release 0.5.0 accepted numbers in quotes.
+    // YAML 1.1, which Go reads, has octal numbers such as 0660. Numbers may be in quotes.
     let options =
         serde_yaml::options! { legacy_octal_numbers: true, coerce_quoted_scalars: true, with_snippet: false };
     // Not all JSON is YAML: tabs may indent it.

@@ -7,7 +7,7 @@ use swarm_sys::file::if_exists;
 use swarm_worker_shim::bundle::Bundle;
 use swarm_worker_shim::record::{self, Cause, Exit, Process, StartFailure, Started};
 
-use super::released;
+use super::stored_cause;
 
 /// State of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ fn exit(bundle: &Bundle) -> io::Result<Option<Exit>> {
             exit.error = Some("host shut down".to_owned());
             exit.cause = Cause::HostShutDown;
         }
-        return Ok(Some(released::with_cause(exit)));
+        return Ok(Some(stored_cause::with_cause(exit)));
     }
     let failure: Option<StartFailure> = record::read(&bundle.error())?;
     Ok(failure
@@ -70,7 +70,7 @@ fn exit(bundle: &Bundle) -> io::Result<Option<Exit>> {
             error: Some(f.message),
             cause: f.cause,
         })
-        .map(released::with_cause))
+        .map(stored_cause::with_cause))
 }
 
 fn is_held(lock: &File) -> io::Result<bool> {

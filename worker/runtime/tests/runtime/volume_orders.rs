@@ -165,7 +165,6 @@ impl World<'_> {
             Order::Create if self.dir().exists() => {}
             Order::Create => {
                 create(&self.executor, &name);
-                fs::write(self.dir().join("new"), "").unwrap();
                 self.write();
             }
             Order::Run(generation, no_copy) => self.run_task(generation, no_copy).await,

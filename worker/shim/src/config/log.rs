@@ -15,7 +15,7 @@ pub enum LogTarget {
     Nowhere,
     /// Container's log with [positions](crate::log::Position), from which the daemon sends the lines to a collector.
     Forward(Box<Forwarding>),
-    /// Container's log and the host's journal, to which a supervisor of 0.4.0 or earlier writes.
+    /// Container's log and the host's journal, to which the supervisor itself writes. Only stored configurations have it.
     Journald {},
     /// Container's log and a syslog server, to which such a supervisor writes.
     Syslog {},

@@ -1,4 +1,4 @@
-//! Settings that releases 80a0fc7 and 207b6d1 kept in labels, as their [`ContainerConfig`] has no fields for them.
+//! Migrates a stored [`ContainerConfig`] that has settings in labels instead of fields.
 //!
 //! Containers outlive the daemon, so this daemon takes over those that an older release has started.
 

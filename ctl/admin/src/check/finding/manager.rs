@@ -157,9 +157,3 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     }
     found
 }
-
-/// True if a manager runs an older version than `version`. It may not forward calls that newer nodes support.
-pub(super) fn any_older_than(cluster: &Cluster, version: &str) -> bool {
-    let mut managers = cluster.nodes.iter().filter(|facts| facts.manager.is_some());
-    managers.any(|facts| super::is_older(&super::version_of(facts), version))
-}

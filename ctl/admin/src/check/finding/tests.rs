@@ -188,9 +188,6 @@ fn versions_that_differ() {
         only_complaint(&mixed),
         "versions w1: swarmd 0.1.0; others have 0.2.0 (swarmctl upgrade FILE)"
     );
-    mixed.nodes[3].node.description.engine_version = "0.2.0".into();
-    mixed.nodes[3].machine = Err(NoMachine::Older);
-    assert!(only_complaint(&mixed).starts_with("versions w1: an older swarmd 0.2.0"));
 }
 
 #[test]
@@ -447,7 +444,7 @@ fn lines_fit_the_terminal_and_lose_no_text() {
 fn a_user_of_stacks_sees_no_failure_for_what_it_may_not_read() {
     let limit = |mut cluster: Cluster| {
         let readable = cluster.nodes.iter_mut().filter(|facts| facts.machine.is_ok());
-        readable.for_each(|facts| facts.machine = Err(NoMachine::Older));
+        readable.for_each(|facts| facts.machine = Err(NoMachine::Denied));
         Cluster { is_limited: true, networks: Err("denied".into()), alerts: Err("denied".into()), ..cluster }
     };
     let other = |check| Finding { result: Verdict::Right, ..wrong(check, "", "", "") };

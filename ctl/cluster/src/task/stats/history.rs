@@ -13,7 +13,6 @@ use swarm_ctl_base::system;
 use swarm_proto::v1::{GetUsageHistoryRequest, ListNodesRequest, UsageSeries, UsageStep};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
-use tonic::Code;
 
 /// Time limit for a node's answer. Nodes that do not answer are left out.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -66,10 +65,6 @@ async fn request(
     let request = GetUsageHistoryRequest { since_ms: span.since.0, step_ms: span.step_ms, references };
     match tokio::time::timeout(PATIENCE, api.get_usage_history(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().series),
-        // Managers refuse a call that they do not know.
-        Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Err("its version does not record usage history".into())
-        }
         Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("not responding".into()),
     }

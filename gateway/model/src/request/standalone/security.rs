@@ -37,7 +37,7 @@ impl Security {
                     );
                 }
                 _ if LabelOptions::is_option(option) => {
-                    // Released versions accept any value, and so does Docker on a host without SELinux.
+                    // Docker accepts any value on a host without SELinux.
                     if let Err(why) = all.labels.set(option) {
                         all.warnings.push(format!("security option {option} has no effect: {why}."));
                     }

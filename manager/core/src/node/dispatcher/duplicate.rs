@@ -23,7 +23,7 @@ const REMEMBERED: Duration = Duration::from_secs(30);
 /// An agent that registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// Random id of this run of the agent; empty up to 0.4.0.
+    /// Random id of this run of the agent.
     pub instance: String,
     /// Source address of its connection, without a port.
     pub addr: String,
@@ -33,7 +33,7 @@ pub struct Claim {
 
 impl Claim {
     fn is_same(&self, other: &Claim) -> bool {
-        self.instance == other.instance && (!self.instance.is_empty() || self.addr == other.addr)
+        self.instance == other.instance
     }
 }
 
@@ -149,8 +149,6 @@ mod tests {
                 (Verdict::Refuse, 200),
             ),
             ("slow original", claim("a", "1"), claim("b", "2"), &[1900, 2500, 3000], (Verdict::Refuse, 3000)),
-            ("0.4.0 reconnects", claim("", "1"), claim("", "1"), &[], (Verdict::Admit, 0)),
-            ("copy of 0.4.0", claim("", "1"), claim("", "2"), &[100, 200], (Verdict::Refuse, 200)),
         ] {
             assert_eq!(contest(&mut Duplicates::default(), &first, &second, heartbeats), expected, "{case}");
         }

@@ -106,11 +106,8 @@ async fn call(shared: &Arc<Shared>, nodes: BTreeSet<NodeId>) -> BTreeMap<NodeId,
     answers.into_iter().flatten().collect()
 }
 
-/// Returns the state of a node's machine; `None` if it does not answer or is too old.
+/// Returns the state of a node's machine; `None` if it does not answer.
 async fn machine(shared: &Arc<Shared>, node: NodeId) -> Option<Answer> {
-    if !shared.commands.answers_calls(node).ok()? {
-        return None;
-    }
     let request = async {
         let mut client = shared.node_api(node).await.ok()?;
         let sent = shared.clock.wall();

@@ -24,7 +24,7 @@ use super::{BackupStream, Report, copies, followed, message, next, repository, u
 use crate::call::status::denied;
 use crate::control_api::find_volume_on;
 use crate::shared::Shared;
-use crate::volume::moving::{AGAIN, connect, outdated};
+use crate::volume::moving::{AGAIN, connect, lost};
 use crate::volume::stack_data::try_out;
 use crate::volume::standby::choice::keep_last_copy;
 
@@ -358,7 +358,7 @@ async fn fetch(
         let (mut node, _open) = connect(shared, restore.moving.to).await?;
         report.step(Step::Copying, name, place);
         let answers = node.restore_saved_volume(request).await;
-        let answers = answers.map_err(|e| outdated(shared, restore.moving.to, e, "restore volumes"));
+        let answers = answers.map_err(lost);
         let mut answers = answers?.into_inner();
         let mut replaced = String::new();
         while let Some(progress) = next(&mut answers).await? {
@@ -392,7 +392,7 @@ mod tests {
             Some(v1::PoolState { used_bytes: 1, free_bytes, error: error.into() })
         };
         assert_eq!(free_bytes(5, None), Some(5));
-        assert_eq!(free_bytes(0, None), None, "a released node");
+        assert_eq!(free_bytes(0, None), None, "unknown");
         assert_eq!(free_bytes(5, pool(90, "")), Some(90));
         assert_eq!(free_bytes(5, pool(0, "")), Some(0));
         assert_eq!(free_bytes(5, pool(0, "it is not mounted yet")), None);

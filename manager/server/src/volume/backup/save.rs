@@ -24,7 +24,7 @@ use v1::volume_backup_progress::Step;
 use super::{BackupStream, Report, followed, list_on, message, next, own_copies, repository, unused};
 use crate::call::status::denied;
 use crate::shared::Shared;
-use crate::volume::moving::{AGAIN, connect, outdated};
+use crate::volume::moving::{AGAIN, connect, lost};
 
 /// Time after which the first copy of a backup with stopped tasks is certainly not needed any more.
 const UNFINISHED_STAY: Duration = Duration::from_secs(24 * 3600);
@@ -176,7 +176,7 @@ impl Work<'_> {
         let work = async {
             let (mut node, _open) = connect(self.shared, self.job.node).await?;
             let answers = node.save_volumes(request).await;
-            let answers = answers.map_err(|e| outdated(self.shared, self.job.node, e, "save volumes"));
+            let answers = answers.map_err(lost);
             let (mut answers, mut saved) = (answers?.into_inner(), Vec::new());
             while let Some(answer) = next(&mut answers).await? {
                 match answer.message {

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use super::save::{remove_outdated, save};
 use super::{Report, copies, next, ready_nodes, repository};
 use crate::shared::Shared;
-use crate::volume::moving::{connect, outdated};
+use crate::volume::moving::{connect, lost};
 
 /// Interval at which due backups are looked for.
 const LOOK: Duration = Duration::from_secs(5);
@@ -155,7 +155,7 @@ async fn read_back(shared: &Arc<Shared>, snapshot: &str) -> Result<(), Status> {
     let (mut client, _open) = connect(shared, node).await?;
     let request = v1::CheckSavedVolumeRequest { repository, snapshot_id: snapshot.to_owned() };
     let answers = client.check_saved_volume(request).await;
-    let mut answers = answers.map_err(|e| outdated(shared, node, e, "test backups of volumes"))?.into_inner();
+    let mut answers = answers.map_err(lost)?.into_inner();
     while next(&mut answers).await?.is_some() {}
     Ok(())
 }

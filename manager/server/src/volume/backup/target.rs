@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{own_copies, ready_nodes, repository};
 use crate::shared::Shared;
-use crate::volume::moving::outdated;
+use crate::volume::moving::lost;
 
 /// Time for a node to open the repository, or to make it.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -77,11 +77,10 @@ fn with_host_keys(mut target: BackupTarget, keys: &str) -> Result<BackupTarget, 
     Ok(target)
 }
 
-/// Pins the host key of an SFTP target that an earlier release has stored without one. `node` is about to write to it.
+/// Pins the host key of an SFTP target that is stored without one. `node` is about to write to it.
 pub(super) async fn ensure_host_keys(shared: &Arc<Shared>, node: NodeId) -> Result<(), Status> {
     let stored = |view: &View| view.cluster().map(|cluster| cluster.backup_target.clone());
     let Some(target) = stored(&shared.state.view()).filter(lacks_host_keys) else { return Ok(()) };
-    // The leader goes first, because the other node may run an earlier release, which returns no key.
     let found = match open_on(shared, &target, shared.node, false).await {
         Ok(found) => found,
         Err(e) if node == shared.node => return Err(e),
@@ -116,8 +115,7 @@ pub(crate) async fn unlock(shared: &Arc<Shared>) -> Result<v1::UnlockBackupTarge
     let late = |_| Status::deadline_exceeded(format!("no response within {} s", LIMIT.as_secs()));
     let answer = client.unlock_repository(v1::UnlockRepositoryRequest { repository });
     let answer = timeout(LIMIT, answer).await.map_err(late)?;
-    let owners =
-        answer.map_err(|e| outdated(shared, node, e, "unlock the backup target"))?.into_inner().owners;
+    let owners = answer.map_err(lost)?.into_inner().owners;
     tracing::info!(owners = owners.join("; "), "locks of the backup target removed");
     Ok(v1::UnlockBackupTargetResponse { owners })
 }
@@ -152,7 +150,7 @@ async fn open_on(
     let call = async {
         let mut client = shared.node_api(node).await?;
         let answer = client.list_saved_volumes(request).await;
-        let answer = answer.map_err(|e| outdated(shared, node, e, "save volumes"))?;
+        let answer = answer.map_err(lost)?;
         Ok(answer.into_inner())
     };
     let late = |_| Status::deadline_exceeded(format!("no response within {} s", LIMIT.as_secs()));

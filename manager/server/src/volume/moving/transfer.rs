@@ -45,21 +45,13 @@ impl Route {
     }
 
     /// Opens the calls that copy a volume.
-    pub(crate) async fn transfer(
-        &self,
-        shared: &Shared,
-        name: &str,
-        needs_reflinks: bool,
-    ) -> Result<Transfer, Status> {
-        let ((from, mut sender), (to, mut receiver)) = (self.from.clone(), self.to.clone());
+    pub(crate) async fn transfer(&self, name: &str, needs_reflinks: bool) -> Result<Transfer, Status> {
+        let (mut sender, mut receiver) = (self.from.1.clone(), self.to.1.clone());
         let (reads, read_requests) = mpsc::channel(1);
         let data = sender.read_own_volume(ReceiverStream::new(read_requests)).await;
         let (write, writes) = mpsc::channel(WINDOW);
         let written = receiver.write_own_volume(ReceiverStream::new(writes)).await;
-        let (data, written) = (
-            data.map_err(|e| outdated(shared, from, e, "copy volumes"))?.into_inner(),
-            written.map_err(|e| outdated(shared, to, e, "copy volumes"))?.into_inner(),
-        );
+        let (data, written) = (data.map_err(lost)?.into_inner(), written.map_err(lost)?.into_inner());
         Ok(Transfer { name: name.to_owned(), needs_reflinks, reads, data, write, written })
     }
 
@@ -192,20 +184,6 @@ pub(crate) async fn connect(
             Err(e) => return Err(e),
         }
     }
-}
-
-/// Returns the error of a call. For one that the node does not know, names the node. `work`: what is not possible, such as `copy
-/// volumes`.
-pub(crate) fn outdated(shared: &Shared, node: NodeId, error: Status, work: &str) -> Status {
-    if error.code() != Code::Unimplemented {
-        return lost(error);
-    }
-    let view = shared.state.view();
-    let version = view.node(&node).map(|node| node.description.engine_version.clone()).unwrap_or_default();
-    Status::failed_precondition(format!(
-        "node {} runs swarmd {version}, which cannot {work}: upgrade it",
-        view.node_name(&node)
-    ))
 }
 
 /// Describes the loss of a connection to a node, which the library reports as an error of its protocol.

@@ -164,7 +164,7 @@ async fn record_failure(shared: &Shared, job: &CopyJob, why: &str) {
 async fn copy(shared: &Shared, job: &CopyJob, transport: &mut Transport) -> Result<(), Status> {
     let before = Box::pin(Usage::of(shared, job)).await?;
     let checked_at = shared.now();
-    // Any doubt leads to a copy, which reports the errors. Released nodes do not have the call.
+    // Any doubt leads to a copy, which reports the errors.
     let (snapshot, taken_at) = match timeout(COMPARE_MAX, Box::pin(current_base(shared, job))).await {
         Ok(Ok(Some(base))) => (base, checked_at),
         Ok(Ok(None) | Err(_)) | Err(_) => Box::pin(take_and_send(shared, job, transport)).await?,

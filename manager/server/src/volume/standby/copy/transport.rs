@@ -97,7 +97,7 @@ async fn send_one(
     loop {
         let sent = match relay {
             Some(route) => {
-                let mut transfer = route.transfer(shared, name, true).await?;
+                let mut transfer = route.transfer(name, true).await?;
                 transfer.copy_snapshot(id, base).await
             }
             None => send_directly(shared, job, name, id, base).await,

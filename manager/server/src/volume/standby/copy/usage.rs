@@ -14,7 +14,7 @@ use crate::shared::Shared;
 /// Longest delay of a drain for the lookup of containers.
 const LOOKUP_WITHIN: Duration = Duration::from_secs(2);
 
-/// Returns the standalone containers that can write to a volume, running or not. Nodes up to 0.3.0 report all as writers.
+/// Returns the standalone containers that can write to a volume, running or not.
 fn writers(own: v1::OwnVolume) -> Vec<String> {
     let mut writers = own.containers;
     // One at a time: containers can have the same host name.

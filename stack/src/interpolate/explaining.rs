@@ -1,4 +1,4 @@
-//! Interpolation as releases up to 0.5.0 have done it. It also explains what is wrong with a text, and lists its variables.
+//! Interpolation by a grammar. Unlike the patterns of Docker's clients, it explains what is wrong with a text, and lists its variables.
 
 use super::{DEEPEST, Expanded, Lookup, split_name};
 

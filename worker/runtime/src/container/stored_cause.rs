@@ -1,4 +1,4 @@
-//! Causes in the records of releases up to 0.5.0, which stored only a message. Their supervisors outlive an upgrade.
+//! Causes of exits whose record has only a message. The supervisors that write such records outlive an upgrade.
 
 use super::{Cause, Exit};
 
