@@ -60,8 +60,7 @@ impl FromStr for Key {
     type Err = KeyError;
     /// Parses a key in any letter case, with spaces and quotes around it.
     fn from_str(text: &str) -> Result<Key, KeyError> {
-        let text =
-            text.trim_matches(|c: char| c.is_whitespace() || "'\"`\u{feff}".contains(c)).to_uppercase();
+        let text = text.trim_matches(|c: char| c.is_whitespace() || "'\"`".contains(c)).to_uppercase();
         if text.starts_with("AGE1") {
             return Err(KeyError::Public);
         }
@@ -84,7 +83,7 @@ impl fmt::Debug for Key {
 /// # Errors
 /// The first line with a damaged key or the public part of one, or [`KeyError::NoKey`] if there is no key.
 pub fn keys(text: &str) -> Result<Vec<Key>, KeyError> {
-    let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(['\u{feff}', ' ', '\t']));
+    let lines = text.split(['\n', '\r']);
     let keys = lines.map(str::parse::<Key>).filter(|key| !matches!(key, Err(KeyError::NoKey)));
     let keys = keys.collect::<Result<Vec<Key>, KeyError>>()?;
     if keys.is_empty() { Err(KeyError::NoKey) } else { Ok(keys) }
@@ -103,7 +102,7 @@ mod tests {
         assert!(FILE.contains(&key.secret_text()) && FILE.contains(&key.public_text()));
         let text = key.secret_text();
         for saved in [
-            format!("\u{feff}{text}\r\n"),
+            format!("{text}\r\n"),
             format!("# created: today\r\n\r\n  {text}  \r\n"),
             text.to_lowercase(),
             format!("\"{text}\""),

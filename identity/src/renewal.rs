@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use swarm_types::time::Timestamp;
+use swarm_types::time::doubled;
 
 use crate::ca::BACKDATE;
 
@@ -36,8 +37,7 @@ pub fn renew_at(not_before: Timestamp, expires: Timestamp, now: Timestamp, jitte
 /// The wait doubles from 5 s to 1 h, plus up to a quarter by `jitter`. It is never longer than half of the
 /// certificate's remaining lifetime, because no renewal is possible after `expires`.
 pub fn retry_at(now: Timestamp, expires: Timestamp, failures: u32, jitter: u64) -> Timestamp {
-    let doublings = failures.saturating_sub(1).min(16);
-    let base = (RETRY_FIRST * (1 << doublings)).min(RETRY_LONGEST);
+    let base = doubled(RETRY_FIRST, failures.saturating_sub(1), RETRY_LONGEST);
     let quarter = u64::try_from((base / 4).as_millis()).unwrap_or(u64::MAX);
     let wait = base + Duration::from_millis(jitter % (quarter + 1));
     let half_left = (expires.since(now) / 2).max(RETRY_FIRST);

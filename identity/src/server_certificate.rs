@@ -4,6 +4,9 @@
 use std::fmt;
 
 use pem::Pem;
+use pkcs8::der::asn1::OctetStringRef;
+use pkcs8::der::{Decode, Encode};
+use pkcs8::{PrivateKeyInfoRef, SubjectPublicKeyInfoRef};
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::{Digest, Sha256};
@@ -179,45 +182,11 @@ fn issuer(cert: &X509Certificate<'_>) -> String {
 
 /// Returns the key in PKCS#8 (RFC 5208), which is the older forms with the algorithm, as the certificate names it.
 fn to_pkcs8(cert: &X509Certificate<'_>, key: &Pem) -> Option<Vec<u8>> {
-    const SEQUENCE: u8 = 0x30;
-    const OCTETS: u8 = 0x04;
     if key.tag() == "PRIVATE KEY" {
         return Some(key.contents().to_vec());
     }
-    let (_, public) = value(cert.public_key().raw)?;
-    let (algorithm, _) = value(public)?;
-    let version = [2, 1, 0];
-    Some(encode(SEQUENCE, &[&version[..], algorithm, &encode(OCTETS, key.contents())].concat()))
-}
-
-/// Returns the first value of a DER text: whole, and without its head.
-fn value(der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let first = usize::from(*der.get(1)?);
-    let octets = first.saturating_sub(0x80);
-    let long = der
-        .get(2..2 + octets)?
-        .iter()
-        .try_fold(0_usize, |sum, b| sum.checked_mul(256)?.checked_add((*b).into()));
-    let (begin, length) = (2 + octets, if octets == 0 { first } else { long? });
-    let whole = der.get(..begin.checked_add(length)?)?;
-    Some((whole, &whole[begin..]))
-}
-
-fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = content.len().to_be_bytes();
-    let significant: Vec<u8> = length.into_iter().skip_while(|b| *b == 0).collect();
-    let mut der = vec![tag];
-    match significant[..] {
-        [] => der.push(0),
-        [short] if short < 0x80 => der.push(short),
-        // Eight octets at most.
-        _ => {
-            der.push(0x80 | u8::try_from(significant.len()).unwrap_or(8));
-            der.extend(&significant);
-        }
-    }
-    der.extend(content);
-    der
+    let public = SubjectPublicKeyInfoRef::from_der(cert.public_key().raw).ok()?;
+    PrivateKeyInfoRef::new(public.algorithm, OctetStringRef::new(key.contents()).ok()?).to_der().ok()
 }
 
 #[cfg(test)]
@@ -270,14 +239,9 @@ mod tests {
     fn older_forms_of_keys_are_converted() {
         let (chain, key) = issue("a.example");
         let whole = pem::parse(&key).unwrap();
-        // The key in PKCS#8 is the last value: version, algorithm, key.
-        let (_, content) = value(whole.contents()).unwrap();
-        let (version, _) = value(content).unwrap();
-        let (algorithm, _) = value(&content[version.len()..]).unwrap();
-        let (_, sec1) = value(&content[version.len() + algorithm.len()..]).unwrap();
+        let sec1 = PrivateKeyInfoRef::from_der(whole.contents()).unwrap().private_key.as_bytes();
         let old = pem::encode(&Pem::new("EC PRIVATE KEY", sec1));
         let cert = ServerCertificate::from_pem(format!("{old}{chain}").as_bytes()).unwrap();
         assert_eq!(cert.key, whole.contents());
-        assert_eq!(encode(4, &[7; 300])[..4], [4, 0x82, 1, 44]);
     }
 }

@@ -123,7 +123,7 @@ impl FromStr for Domain {
 
     /// Parses `NAME[/PATH][:PORT][,OPTION…]`. Letter case, `https://`, and a dot or slash at the end do not matter.
     fn from_str(text: &str) -> Result<Self, DomainError> {
-        let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let text = crate::text::file::trim(text);
         let (text, options) = text.split_once(',').unwrap_or((text, ""));
         let text = text.trim_end();
         let scheme = text.find("://").filter(|at| {

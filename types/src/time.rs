@@ -19,6 +19,12 @@ impl Timestamp {
     /// Latest possible time.
     pub const MAX: Timestamp = Timestamp(u64::MAX);
 
+    /// Parses a time with an offset, as in RFC 3339. None for other texts, and before 1970.
+    pub fn from_rfc3339(text: &str) -> Option<Timestamp> {
+        let at: jiff::Timestamp = text.parse().ok()?;
+        u64::try_from(at.as_millisecond()).ok().map(Timestamp)
+    }
+
     /// Returns the milliseconds since 1970.
     pub fn as_millis(self) -> u64 {
         self.0
@@ -68,6 +74,11 @@ pub trait Clock: Send + Sync + 'static {
     fn wall(&self) -> Timestamp {
         self.now()
     }
+}
+
+/// Returns a pause that has been doubled `times` times, and is at most `longest`.
+pub fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(times)).min(longest)
 }
 
 #[cfg(test)]

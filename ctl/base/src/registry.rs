@@ -75,7 +75,7 @@ impl DockerConfig {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => b"{}".to_vec(),
             Err(e) => return Err(Failure::io(format!("read {}", path.display()), &e)),
         };
-        let text = text_file::decode(&path.display().to_string(), text).map_err(Failure::Refused)?;
+        let text = text_file::decode(&path.display().to_string(), &text).map_err(Failure::Refused)?;
         let text = if text.trim().is_empty() { "{}" } else { &text };
         let json = serde_json::from_str(text)
             .map_err(|e| Failure::Refused(format!("read {}: {e}: fix or remove the file", path.display())))?;

@@ -141,7 +141,7 @@ fn option_words(option: &str) -> Vec<OsString> {
 
 /// Quotes a word for a shell.
 pub fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
+    shell_words::quote(word).into_owned()
 }
 
 #[cfg(test)]

@@ -2,9 +2,6 @@
 
 use swarm_types::text::duration::{self, Units};
 use swarm_types::time::Timestamp;
-use time::format_description::well_known::Rfc3339;
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
 
 /// Parses a point in time. A time without an offset is in UTC.
 ///
@@ -36,16 +33,8 @@ fn seconds(text: &str) -> Option<Timestamp> {
 
 /// Parses a date, or a date with a time as in RFC 3339. None for other texts, and before 1970.
 pub fn dated(text: &str) -> Option<Timestamp> {
-    let full = match text.len() {
-        10 => format!("{text}T00:00:00"),
-        16 => format!("{text}:00"),
-        _ => text.to_owned(),
-    };
-    let plain = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
-    let at = OffsetDateTime::parse(&full, &Rfc3339)
-        .ok()
-        .or_else(|| Some(PrimitiveDateTime::parse(&full, plain).ok()?.assume_utc()))?;
-    u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok().map(Timestamp)
+    let utc = if text.contains(':') { format!("{text}Z") } else { format!("{text}T00:00Z") };
+    Timestamp::from_rfc3339(text).or_else(|| Timestamp::from_rfc3339(&utc))
 }
 
 #[cfg(test)]

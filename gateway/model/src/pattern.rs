@@ -1,5 +1,6 @@
 //! Name filters: regular expressions and patterns with `*`.
 
+use globset::GlobBuilder;
 use regex_lite::Regex;
 
 /// True if the text equals `wanted` or the regular expression `wanted` matches a part of it. Like Docker, accepts
@@ -11,23 +12,9 @@ pub fn finds(wanted: &str, text: &str) -> bool {
 /// True if the whole text matches the pattern. `*` matches any characters but `/`, `?` one character, `[a-z]` one of
 /// these.
 pub fn is_like(pattern: &str, text: &str) -> bool {
-    let (mut expression, mut is_choice) = (String::from("^"), false);
-    let mut rest = pattern.chars();
-    while let Some(c) = rest.next() {
-        match c {
-            '-' | '^' if is_choice => expression.push(c),
-            '[' | ']' => {
-                is_choice = c == '[';
-                expression.push(c);
-            }
-            '*' => expression.push_str("[^/]*"),
-            '?' => expression.push_str("[^/]"),
-            '\\' => expression.push_str(&regex_lite::escape(&rest.next().unwrap_or('\\').to_string())),
-            other => expression.push_str(&regex_lite::escape(&other.to_string())),
-        }
-    }
-    expression.push('$');
-    Regex::new(&expression).is_ok_and(|expression| expression.is_match(text))
+    // In Docker's patterns, `**` does not cross a `/` either.
+    let glob = GlobBuilder::new(&pattern.replace("**", "*")).literal_separator(true).build();
+    glob.is_ok_and(|glob| glob.compile_matcher().is_match(text))
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ impl Listing {
 
 /// Returns the patterns of a `.dockerignore` in the form in which clients expect them.
 pub(super) fn ignore_patterns(text: &str) -> Vec<String> {
-    let lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
+    let lines = text.lines();
     let pattern = |line: &str| {
         let line = line.trim();
         let (not, line) = line.strip_prefix('!').map_or(("", line), |rest| ("!", rest.trim()));
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn patterns_are_cleaned() {
-        let text = "\u{feff}# comment\r\n/target/\r\n\r\n ! ./keep/../docs/ \n**/*.log\n.\n";
+        let text = "# comment\r\n/target/\r\n\r\n ! ./keep/../docs/ \n**/*.log\n.\n";
         assert_eq!(ignore_patterns(text), ["target", "!docs", "**/*.log"]);
     }
 }

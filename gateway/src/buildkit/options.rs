@@ -248,8 +248,7 @@ fn foreign_syntax(image: &str) -> String {
 /// Checks the directive `# syntax=` at the start of a Dockerfile. Returns the line and the reason if it needs another
 /// front end.
 pub(super) fn check_syntax(dockerfile: &str) -> Result<(), (u32, String)> {
-    let text = dockerfile.strip_prefix('\u{feff}').unwrap_or(dockerfile);
-    for (number, line) in (1..).zip(text.lines()) {
+    for (number, line) in (1..).zip(dockerfile.lines()) {
         // A first line `#!` belongs to no directive.
         if number == 1 && line.starts_with("#!") {
             continue;
@@ -362,7 +361,7 @@ mod tests {
     fn only_dockers_own_syntax_is_taken() {
         for own in [
             "# syntax=docker/dockerfile:1\nFROM a",
-            "\u{feff}#Syntax = docker.io/docker/dockerfile-upstream:master@sha256:aa\r\nFROM a",
+            "#Syntax = docker.io/docker/dockerfile-upstream:master@sha256:aa\r\nFROM a",
             "FROM a\n# syntax=other",
             "# escape=`\n# syntax=docker/dockerfile",
             "# a comment\n# syntax=other",

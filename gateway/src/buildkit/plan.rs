@@ -105,13 +105,14 @@ impl Frontend<'_> {
         plan.file.data = text.ok_or_else(|| {
             Status::unknown(format!("failed to read dockerfile: open {name}: no such file or directory"))
         })?;
-        let text = decode(&name, plan.file.data.clone()).map_err(Status::invalid_argument)?;
+        let text = decode(&plan.file.data).map_err(|e| Status::invalid_argument(e.in_file(&name)))?;
         if text.trim().is_empty() {
             return Err(Status::unknown(format!("the Dockerfile {name} is empty")));
         }
         options::check_syntax(&text).map_err(|(line, why)| failure::at_line(&why, &plan.file, line))?;
         plan.header.dockerfile = Bytes::from(plan.file.data.clone());
-        let ignore = found.remove(&names[1]).map(|text| decode_ignore(&names[1], &text));
+        let ignore =
+            found.remove(&names[1]).map(|text| decode_ignore(&text).map_err(|e| e.in_file(&names[1])));
         ignore.transpose().map_err(Status::invalid_argument)
     }
 
@@ -128,7 +129,8 @@ impl Frontend<'_> {
             None => {
                 let name = [".dockerignore".to_owned()];
                 let found = read_files(&session, &place.folder, &name, MAX_DOCKERFILE_BYTES).await?;
-                let text = found.get(&name[0]).map(|text| decode_ignore(&name[0], text));
+                let text =
+                    found.get(&name[0]).map(|text| decode_ignore(text).map_err(|e| e.in_file(&name[0])));
                 text.transpose().map_err(Status::invalid_argument)?
             }
         };

@@ -217,7 +217,7 @@ async fn what_cannot_be_built_is_refused_before_the_node_builds() {
         files.sort_unstable();
         client.open_session(name, folders).await;
         let error = client.build(name, name, &[], image("x")).await.response.unwrap_err();
-        assert!(error.message().contains(&format!("{name} is in UTF-16")), "{error}");
+        assert!(error.message().contains(&format!("{name}:1: a NUL byte, as in UTF-16")), "{error}");
     }
     assert_eq!(world.get("/grpc").await.status, 501);
     // Clients look for the endpoint with a connection that they close at once.

@@ -12,8 +12,6 @@ use reqwest::{Certificate, Client};
 use swarm_manager_core::domain::certificate::{Failure, Setback};
 use swarm_sys::error::chain;
 use swarm_sys::lock;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 
 use crate::dns::HookError;
 use crate::{setback, words};
@@ -132,8 +130,8 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     if let Ok(seconds) = until.trim().parse() {
         return Some(Duration::from_secs(seconds));
     }
-    let date = |text: &str| OffsetDateTime::parse(text, &Rfc2822).ok();
-    (date(until)? - date(text(DATE)?)?).try_into().ok()
+    let date = |text: &str| httpdate::parse_http_date(text).ok();
+    date(until)?.duration_since(date(text(DATE)?)?).ok()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ring::digest::{SHA256, digest};
+use swarm_types::text::file::decode;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Metrics, targets};
@@ -148,14 +149,15 @@ async fn refusal(headers: &HeaderMap, token_file: Option<&PathBuf>) -> Option<An
 
 /// Returns the first line of the file; `None` if it has none.
 async fn read_token(file: &Path) -> Option<String> {
-    let text = match tokio::fs::read_to_string(file).await {
+    let read = tokio::fs::read(file).await;
+    let text = match read.and_then(|bytes| decode(&bytes).map_err(std::io::Error::other)) {
         Ok(text) => text,
         Err(e) => {
             tracing::warn!(file = %file.display(), error = %e, "metrics request rejected: cannot read the token file");
             return None;
         }
     };
-    let token = text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty());
+    let token = text.lines().map(str::trim).find(|line| !line.is_empty());
     if token.is_none() {
         tracing::warn!(file = %file.display(), "metrics request rejected: the token file is empty");
     }

@@ -1,5 +1,7 @@
 //! What code must have, and what only one module may do.
 
+use swarm_types::version::Version;
+
 use crate::{CORES, before_tests, files, no_complaints, sources};
 
 /// Entries of the header that each file of the cores has.
@@ -129,4 +131,29 @@ fn one_module_deletes_and_replaces_volume_data() {
         }
     }
     no_complaints("calls that can destroy volume data", &odd);
+}
+
+/// Code and manual describe the data that they read, not the release that wrote it. The changelog has that history.
+#[test]
+fn no_comment_or_page_names_a_release_before_the_previous_one() {
+    let minors = (1..Version::PREVIOUS.0 - 1).map(|minor| format!("0.{minor}.0"));
+    let names = Vec::from_iter(minors.chain(["80a0fc7", "207b6d1", "ff0f340"].map(str::to_owned)));
+    let may_name = |path: &str| {
+        ["CHANGELOG.md", "docs/upgrading.md"].contains(&path)
+            || path.ends_with("/migration.rs")
+            || path.starts_with("tests/releases/")
+            || path.starts_with("tests/tests/cluster/stored")
+    };
+    let mut complaints = Vec::new();
+    for (path, text) in files(&[".rs", ".proto", ".md"]).into_iter().filter(|(path, _)| !may_name(path)) {
+        let is_prose = |line: &str| path.ends_with(".md") || line.trim_start().starts_with("//");
+        for (line, number) in text.lines().zip(1..).filter(|(line, _)| is_prose(line)) {
+            let words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
+            let old = words
+                .map(|word| word.trim_end_matches('.'))
+                .filter(|word| names.iter().any(|name| name == word));
+            complaints.extend(old.map(|word| format!("{path}:{number}: {word}")));
+        }
+    }
+    no_complaints("old releases", &complaints);
 }

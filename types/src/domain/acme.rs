@@ -85,7 +85,7 @@ pub struct DomainCertificates {
 /// # Errors
 /// If there is no secret, or the name is not a domain without path and port.
 pub fn own_certificate(text: &str) -> Result<(String, String), String> {
-    let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    let text = crate::text::file::trim(text);
     let (name, secret) = text.split_once('=').unwrap_or((text, ""));
     let domain: Domain = name.trim().parse().map_err(|e: crate::domain::DomainError| e.to_string())?;
     let secret = secret.trim();
@@ -101,7 +101,7 @@ pub fn own_certificate(text: &str) -> Result<(String, String), String> {
 /// # Errors
 /// If it is neither.
 pub fn dns_hook(text: &str) -> Result<String, String> {
-    let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    let text = crate::text::file::trim(text);
     let start = text.to_ascii_lowercase();
     let is_url = start.starts_with("https://") || start.starts_with("http://");
     match text.is_empty() || text.starts_with('/') || is_url {

@@ -17,9 +17,9 @@ struct Pattern {
 }
 
 impl PathPatterns {
-    /// Parses a `.dockerignore`: one pattern per line, `#` for comments. A byte order mark and CRLF are accepted.
+    /// Parses a `.dockerignore`: one pattern per line, `#` for comments.
     pub fn parse(text: &str) -> PathPatterns {
-        let lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
+        let lines = text.lines();
         PathPatterns::new(lines.filter(|line| !line.starts_with('#')))
     }
 
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn the_last_pattern_that_matches_counts() {
         let ignore = PathPatterns::parse(
-            "\u{feff}# comment\r\n\r\nnode_modules/\r\n/target\n**/*.log\n!keep.log\n  docs/**  \n!docs/a/index.md\n",
+            "# comment\r\n\r\nnode_modules/\r\n/target\n**/*.log\n!keep.log\n  docs/**  \n!docs/a/index.md\n",
         );
         for (path, expected) in [
             ("node_modules", true),

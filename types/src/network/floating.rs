@@ -89,7 +89,7 @@ pub struct FloatingStatus {
 /// # Errors
 /// Fails unless it is a unicast address that other hosts can reach.
 pub fn parse(text: &str) -> Result<IpAddr, String> {
-    let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    let text = crate::text::file::trim(text);
     if let Ok(net) = text.parse::<ipnet::IpNet>() {
         return Err(format!("invalid address {text:?}: omit the prefix length, as in {}", net.addr()));
     }

@@ -1,5 +1,7 @@
 //! Text of values: `printf`, and text that is safe in HTML, JavaScript and URLs.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::data::{Data, Scope};
 use super::error::{Evaluated, Reason};
 use super::function::{number, usage};
@@ -50,15 +52,9 @@ pub(super) fn js(text: &str) -> String {
 }
 
 pub(super) fn urlquery(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for b in text.bytes() {
-        match b {
-            b' ' => out.push('+'),
-            _ if b.is_ascii_alphanumeric() || b"-_.~".contains(&b) => out.push(char::from(b)),
-            _ => out.push_str(&format!("%{b:02X}")),
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
+    utf8_percent_encode(text, ESCAPED).to_string().replace(' ', "+")
 }
 
 /// Formats like Go's `Printf`, but refuses values that do not fit. `longest`: most bytes of the result.
@@ -122,7 +118,7 @@ fn formatted(how: &str, verb: char, arg: &Data<'_>, scope: &dyn Scope) -> Evalua
         ('o', _) => signed(whole()?, |n| format!("{n:o}")),
         ('b', _) => signed(whole()?, |n| format!("{n:b}")),
         ('c', _) => char::from_u32(u32::try_from(whole()?).map_err(|_| wrong())?).ok_or_else(wrong)?.into(),
-        ('x' | 'X', Some(Value::Text(text))) => text.bytes().map(|byte| format!("{byte:02x}")).collect(),
+        ('x' | 'X', Some(Value::Text(text))) => hex::encode(text.as_bytes()),
         ('x' | 'X', _) => signed(whole()?, |n| format!("{n:x}")),
         ('f', Some(Value::Fraction(n))) => format!("{n:.*}", precision.unwrap_or(6)),
         ('f', Some(Value::Whole(n))) => format!("{:.*}", precision.unwrap_or(6), number(*n)),

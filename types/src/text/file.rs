@@ -1,43 +1,84 @@
-//! Text files as editors of all operating systems write them: `swarmctl`, the node and Docker's API refuse the same ones, with
-//! the same reason.
+//! Text files as editors of all operating systems write them. Every reader of such a file uses [`decode`].
 
-/// Returns the text of a file, without its byte order mark. `name` is that of the file.
-///
-/// # Errors
-/// Names the file, its actual encoding, and a way to convert it.
-pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, String> {
-    // A text has no zero bytes, unless each character has two bytes.
-    if matches!(bytes.as_slice(), [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) || bytes.contains(&0) {
-        return Err(format!(
-            "{name} is in UTF-16, as Windows writes it: save it as UTF-8, or convert it with `iconv -f UTF-16 -t UTF-8`"
-        ));
-    }
-    let mut text = String::from_utf8(bytes).map_err(|e| {
-        let before = e.as_bytes().get(..e.utf8_error().valid_up_to()).unwrap_or_default();
-        let line = before.iter().filter(|b| **b == b'\n').count() + 1;
-        format!("{name}:{line}: not UTF-8: save the file as UTF-8, or convert it with iconv")
-    })?;
-    if text.starts_with('\u{feff}') {
-        text.remove(0);
-    }
-    // Line ends of classic Mac OS. In a file with other line ends, a carriage return may be part of a command.
-    if !text.trim_end().contains('\n') {
-        let lines = text.trim_end().len();
-        text = text[..lines].replace('\r', "\n") + &text[lines..];
-    }
-    Ok(text)
+use encoding_rs::UTF_8;
+
+/// Reason why a file is no text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// Some bytes are no character.
+    #[error("not UTF-8: save the file as UTF-8, or convert it with iconv")]
+    Malformed,
+    /// The file is binary, or in UTF-16 without a byte order mark.
+    #[error("a NUL byte, as in UTF-16 without a byte order mark: save the file as UTF-8")]
+    Nul,
 }
 
-/// Returns the text of a `.dockerignore`, without its comments, which may be in any encoding.
+/// The first place at which a file is no text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
+pub struct NotText {
+    /// Counted from 1.
+    pub line: usize,
+    /// In characters, counted from 1.
+    pub column: usize,
+    /// What is wrong there.
+    pub problem: Problem,
+}
+
+impl NotText {
+    /// Returns the message for the file with this name.
+    pub fn in_file(self, name: &str) -> String {
+        format!("{name}:{}: {}", self.line, self.problem)
+    }
+}
+
+/// Returns the text of a file in UTF-8, or in UTF-16 with a byte order mark. The mark is removed, and line ends stay.
+///
+/// # Errors
+/// If it has another encoding.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    checked(text.into_owned(), is_malformed)
+}
+
+/// Does the same as [`decode`] for a format that ignores the text around its parts, such as PEM. That may have any encoding.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
+}
+
+/// Returns the text of a `.dockerignore` with Unix line ends, and without its comments, which may be in any encoding.
 ///
 /// # Errors
 /// See [`decode`]. A pattern that cannot be read would add the files that it excludes to an image.
-pub fn decode_ignore(name: &str, bytes: &[u8]) -> Result<String, String> {
-    let is_comment = |line: &[u8]| line.first() == Some(&b'#');
-    let lines = bytes.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    let lines = lines.flat_map(|line| line.split(|byte| *byte == b'\r'));
-    let lines = lines.map(|line| if is_comment(line) { b"" } else { line });
-    decode(name, lines.collect::<Vec<_>>().join(&b'\n'))
+pub fn decode_ignore(bytes: &[u8]) -> Result<String, NotText> {
+    let text = with_unix_line_ends(&decode_lossy(bytes));
+    let is_comment = |line: &str| line.starts_with('#') && !line.contains('\0');
+    let lines = text.split('\n').map(|line| if is_comment(line) { "" } else { line });
+    checked(Vec::from_iter(lines).join("\n"), true)
+}
+
+fn checked(text: String, is_malformed: bool) -> Result<String, NotText> {
+    let nul = text.find('\0').map(|at| (at, Problem::Nul));
+    let malformed = text.find(char::REPLACEMENT_CHARACTER).filter(|_| is_malformed);
+    let Some((at, problem)) = nul.or(malformed.map(|at| (at, Problem::Malformed))) else { return Ok(text) };
+    let (line, column) = end_of(&text[..at]);
+    Err(NotText { line, column, problem })
+}
+
+/// Returns the line and the column of the character that follows a text.
+pub fn end_of(text: &str) -> (usize, usize) {
+    let last = text.rsplit('\n').next().unwrap_or_default();
+    (text.matches('\n').count() + 1, last.chars().count() + 1)
+}
+
+/// Replaces the line ends of Windows and of classic Mac OS.
+pub fn with_unix_line_ends(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// Trims a value that may be the content of a file, as with `"$(cat FILE)"`.
+pub fn trim(value: &str) -> &str {
+    value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
 }
 
 #[cfg(test)]
@@ -47,47 +88,52 @@ mod tests {
 
     use super::*;
 
+    const ORDERS: [fn(u16) -> [u8; 2]; 2] = [u16::to_le_bytes, u16::to_be_bytes];
+
     fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(order).collect()
     }
 
     #[test]
-    fn other_encodings_are_named() {
+    fn utf16_without_a_mark_is_named() {
         for text in ["A=1\r\n", "ж\r\nA=1\r\n", "# keys\r\n*.pem\r\n"] {
-            for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                for mark in ["\u{feff}", ""] {
-                    let bytes = utf16(&format!("{mark}{text}"), order);
-                    let why = decode_ignore("a.env", &bytes).unwrap_err();
-                    assert!(why.starts_with("a.env is in UTF-16"), "{why}");
-                    assert_eq!(decode("a.env", bytes).unwrap_err(), why);
-                }
+            for bytes in ORDERS.map(|order| utf16(text, order)) {
+                assert_eq!(decode(&bytes).unwrap_err().problem, Problem::Nul, "{text}");
+                assert_eq!(decode_ignore(&bytes).unwrap_err().problem, Problem::Nul, "{text}");
             }
         }
-        assert!(decode("a.env", b"A=1\nB=\xe4\n".to_vec()).unwrap_err().starts_with("a.env:2: not UTF-8"));
-        assert_eq!(decode("a.env", "\u{feff}ä\r\n".into()).as_deref(), Ok("ä\r\n"));
+    }
+
+    #[test]
+    fn other_encodings_are_refused_at_their_place() {
+        let refused = decode(b"A=1\nB=\xe4\n").unwrap_err();
+        assert_eq!(refused, NotText { line: 2, column: 3, problem: Problem::Malformed });
+        assert!(refused.in_file("a.env").starts_with("a.env:2: not UTF-8"));
+        assert_eq!(decode(b"\xff\xfea\0b").unwrap_err().problem, Problem::Malformed);
     }
 
     #[test]
     fn comments_of_patterns_are_in_any_encoding() {
-        assert_eq!(decode_ignore("i", b"# f\xfcr alle\n*.pem\n").as_deref(), Ok("\n*.pem\n"));
-        assert!(
-            decode_ignore("i", b"# f\xfcr alle\nschl\xfcssel\n").unwrap_err().starts_with("i:2: not UTF-8")
-        );
-    }
-
-    #[test]
-    fn a_carriage_return_ends_a_line_unless_the_file_has_other_line_ends() {
-        assert_eq!(decode("D", b"# a\rFROM b\r\n".to_vec()).as_deref(), Ok("# a\nFROM b\r\n"));
-        assert_eq!(decode("D", b"FROM b\nRUN tr -d '\r'".to_vec()).as_deref(), Ok("FROM b\nRUN tr -d '\r'"));
+        assert_eq!(decode_ignore(b"# f\xfcr alle\n*.pem\n").as_deref(), Ok("\n*.pem\n"));
+        assert_eq!(decode_ignore(b"# f\xfcr alle\nschl\xfcssel\n").unwrap_err().line, 2);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
+        fn every_encoding_gives_the_same_text(text in "[^\0\u{feff}]{0,40}") {
+            let marked = format!("\u{feff}{text}");
+            let [little, big] = ORDERS.map(|order| utf16(&marked, order));
+            for bytes in [text.clone().into_bytes(), marked.into_bytes(), little, big] {
+                prop_assert_eq!(&decode(&bytes).unwrap(), &text);
+            }
+        }
+
+        #[test]
         fn no_line_end_hides_a_pattern(lines in prop::collection::vec(("#?[a-z*.]{1,4}", "\r|\n|\r\n"), 0..6)) {
             let text: String = lines.iter().flat_map(|(line, end)| [line.as_str(), end]).collect();
-            let read = decode_ignore("i", text.as_bytes()).unwrap();
+            let read = decode_ignore(text.as_bytes()).unwrap();
             let patterns = lines.iter().map(|(line, _)| line).filter(|line| !line.starts_with('#'));
             prop_assert!(read.split('\n').filter(|line| !line.is_empty()).eq(patterns), "{read:?}");
         }

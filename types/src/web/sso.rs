@@ -193,7 +193,7 @@ impl FromStr for Rule {
 
     /// The name of a group may contain commas, as those of LDAP do.
     fn from_str(text: &str) -> Result<Rule, RuleError> {
-        let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+        let text = crate::text::file::trim(text);
         let at = text.to_ascii_lowercase().find(ROLE).ok_or(RuleError::Form)?;
         let (key, value) = text[..at].split_once('=').ok_or(RuleError::Form)?;
         // As a part of a name, a misplaced limit would have no effect.

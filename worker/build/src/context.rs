@@ -52,7 +52,8 @@ impl Job {
     pub(super) fn remove_ignored(&self) -> io::Result<()> {
         let context = View::of_dir(self.context());
         let Some(text) = context.read(IGNORE_FILE)? else { return Ok(()) };
-        let ignored = PathPatterns::parse(&decode_ignore(IGNORE_FILE, &text).map_err(io::Error::other)?);
+        let ignored =
+            PathPatterns::parse(&decode_ignore(&text).map_err(|e| io::Error::other(e.in_file(IGNORE_FILE)))?);
         for name in [IGNORE_FILE, self.own_file()] {
             let path = context.resolve(Path::new(name))?;
             let found = context.find(&path)?.filter(|found| found.about.is_file());
@@ -75,7 +76,7 @@ impl Job {
         let found = View::of_dir(self.context()).read(name);
         let found = found.map_err(|e| BuildError::Refused(format!("read {name} of the context: {e}")))?;
         let text = found.ok_or_else(|| BuildError::Refused(format!("there is no {name} in the context")))?;
-        decode(name, text).map_err(BuildError::Refused)
+        decode(&text).map_err(|e| BuildError::Refused(e.in_file(name)))
     }
 
     /// Returns an image without settings, whose files are those of a folder.

@@ -13,8 +13,6 @@ use swarm_sys::error::chain;
 use swarm_types::text::file::decode;
 use swarm_worker_executor::build::{Build, HostNetwork};
 use swarm_worker_image::{Digest, LayerError, Reference, layer_files, prepare_layer};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -77,7 +75,7 @@ impl BuildSpec {
     pub(super) fn new(builder: &Builder, session: &Session, build: Build) -> Result<BuildSpec, BuildError> {
         let limits = StepLimits::of(&build);
         let name = if build.file.is_empty() { "Dockerfile" } else { &build.file };
-        let text = decode(name, build.dockerfile.into()).map_err(BuildError::Refused)?;
+        let text = decode(&build.dockerfile).map_err(|e| BuildError::Refused(e.in_file(name)))?;
         Ok(BuildSpec {
             id: session.id.clone(),
             dir: builder.dir.clone(),
@@ -192,8 +190,8 @@ pub(super) async fn run(host: Host, spec: BuildSpec) -> Result<Digest, BuildErro
 }
 
 fn date(seconds: u64) -> String {
-    let at = i64::try_from(seconds).ok().and_then(|s| OffsetDateTime::from_unix_timestamp(s).ok());
-    at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_else(|| "1970-01-01T00:00:00Z".into())
+    let at = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    at.unwrap_or(jiff::Timestamp::UNIX_EPOCH).to_string()
 }
 
 impl Job {

@@ -12,7 +12,6 @@ use swarm_worker_executor::build::PREVIOUS_FOLDER;
 use swarm_worker_image::Digest;
 use swarm_worker_image::unpack::{Limits, unpack_files};
 use swarm_worker_image::view::View;
-use time::format_description::well_known::Rfc2822;
 
 use super::BuildError;
 use super::copy::{Source, expand};
@@ -64,7 +63,7 @@ fn file_name(address: &reqwest::Url) -> String {
 /// Returns the modification time that the server reports for a file.
 fn modified(answer: &reqwest::Response) -> Option<SystemTime> {
     let text = answer.headers().get(reqwest::header::LAST_MODIFIED)?.to_str().ok()?;
-    Some(time::OffsetDateTime::parse(text, &Rfc2822).ok()?.into())
+    httpdate::parse_http_date(text).ok()
 }
 
 /// Downloads a file into `dir`, and returns its path.
@@ -151,7 +150,5 @@ mod tests {
         ] {
             assert_eq!(file_name(&reqwest::Url::parse(address).unwrap()), name, "{address}");
         }
-        let at = time::OffsetDateTime::parse("Wed, 21 Oct 2015 07:28:00 GMT", &Rfc2822).unwrap();
-        assert_eq!(at.unix_timestamp(), 1_445_412_480);
     }
 }

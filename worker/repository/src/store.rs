@@ -51,7 +51,7 @@ pub(crate) fn value<'a>(login: &'a Login, name: &str) -> Option<&'a str> {
 
 /// Removes a byte order mark, white space and quotes around a value.
 pub(crate) fn clean(text: &str) -> &str {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = swarm_types::text::file::trim(text);
     let unquoted = ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote));
     unquoted.unwrap_or(text).trim()
 }

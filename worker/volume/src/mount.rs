@@ -142,8 +142,7 @@ pub(super) fn is_mounted(path: &Path) -> io::Result<bool> {
         return Ok(true);
     }
     let path = path.canonicalize()?;
-    let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-    Ok(mounts.lines().filter_map(|line| line.split(' ').nth(4)).any(|at| Path::new(at) == path))
+    Ok(swarm_sys::mount::list()?.iter().any(|mount| Path::new(&mount.point) == path))
 }
 
 /// True if `path` is a mount point. The mounted file system gets no request.

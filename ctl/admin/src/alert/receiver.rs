@@ -43,8 +43,8 @@ fn format(text: &str) -> Result<MessageFormat, String> {
 
 /// Returns the format that the service at an address takes.
 fn format_of(url: &str) -> MessageFormat {
-    let host = url.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
-    match host {
+    let parsed = url::Url::parse(url).ok();
+    match parsed.as_ref().and_then(url::Url::host_str).unwrap_or_default() {
         _ if url.starts_with("mailto:") => MessageFormat::Mail,
         "hooks.slack.com" => MessageFormat::Slack,
         "discord.com" | "discordapp.com" => MessageFormat::Discord,

@@ -73,7 +73,7 @@ impl KeyFlag {
     pub(crate) async fn keys(&self, about: &About, globals: Option<&Globals>) -> Outcome<Vec<Key>> {
         if let Some(path) = &self.key {
             let text = match path.as_os_str() == "-" {
-                true => text_file::decode("standard input", read_file(path)?).map_err(Failure::Refused)?,
+                true => text_file::decode("standard input", &read_file(path)?).map_err(Failure::Refused)?,
                 false => text_file::read(path)?,
             };
             return swarm_backup::keys(&text)

@@ -100,7 +100,7 @@ pub(super) fn pack(context: &Context) -> Outcome<Vec<u8>> {
 pub(super) fn unpack(file: &str, bytes: Vec<u8>) -> Outcome<(Context, Endpoint)> {
     let is_archive = bytes.get(257..262) == Some(b"ustar");
     if !is_archive {
-        let text = text_file::decode(file, bytes).map_err(Failure::Refused)?;
+        let text = text_file::decode(file, &bytes).map_err(Failure::Refused)?;
         let url =
             text.lines().find_map(|line| line.strip_prefix(ENDPOINT_LINE)).unwrap_or_default().to_owned();
         return Ok((Context::default(), Endpoint { url, pem: Some(text) }));

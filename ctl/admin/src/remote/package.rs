@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
+use swarm_ctl_base::text_file;
 use swarm_identity::digest::Digest;
 use tokio::process::Command;
 
@@ -77,15 +78,13 @@ impl Release {
         };
         let sums = match &source {
             Source::Folder(dir) => match std::fs::read(dir.join(SUMS)) {
-                Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-                Err(e) if e.kind() == ErrorKind::NotFound => String::new(),
+                Ok(bytes) => bytes,
+                Err(e) if e.kind() == ErrorKind::NotFound => Vec::new(),
                 Err(e) => return Err(Failure::io(format!("read {}", dir.join(SUMS).display()), &e)),
             },
-            Source::Server(base) => {
-                String::from_utf8_lossy(&download(&format!("{base}{SUMS}")).await?).into_owned()
-            }
+            Source::Server(base) => download(&format!("{base}{SUMS}")).await?,
         };
-        let sums = sums_of(&sums);
+        let sums = sums_of(&text_file::decode(SUMS, &sums).map_err(Failure::Refused)?);
         let files: Vec<String> = match &source {
             Source::Server(_) => sums.keys().cloned().collect(),
             Source::Folder(dir) => {
@@ -204,7 +203,7 @@ fn sums_of(text: &str) -> BTreeMap<String, String> {
         let (sum, file) = line.trim().split_once(char::is_whitespace)?;
         Some((file.trim_start_matches([' ', '*']).to_owned(), sum.to_lowercase()))
     };
-    text.trim_start_matches('\u{feff}').lines().filter_map(line).collect()
+    text.lines().filter_map(line).collect()
 }
 
 /// Chooses the packages of the version of `named`, or of the only version.
@@ -267,7 +266,7 @@ mod tests {
 
     #[test]
     fn sums_as_people_save_them() {
-        let sums = sums_of("\u{feff}ABC  a.deb\r\n\r\ndef *b.rpm\n");
+        let sums = sums_of("ABC  a.deb\r\n\r\ndef *b.rpm\n");
         assert_eq!(sums, [("a.deb".to_owned(), "abc".to_owned()), ("b.rpm".into(), "def".into())].into());
     }
 

@@ -19,8 +19,7 @@ pub async fn run(globals: &Globals) -> Outcome {
         Some(answer) => answer?,
         None => prompt::ask("")?,
     };
-    // A file of Windows begins with a byte order mark.
-    let key = key.trim_start_matches('\u{feff}').trim();
+    let key = swarm_types::text::file::trim(&key);
     if key.is_empty() {
         return Err(Failure::Refused(
             "no key was given: `swarmctl unlock-key` shows it on a manager that is unlocked".into(),

@@ -9,8 +9,6 @@ use swarm_ctl_base::system;
 use swarm_ctl_container::image_node::{Nodes, with_image};
 use swarm_proto::v1::GetImageResponse;
 use swarm_types::time::Timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Maximum length of a step's text in the table.
 const STEP: usize = 45;
@@ -77,9 +75,8 @@ struct Step {
 }
 
 fn since(created: &str, now: Timestamp) -> String {
-    let at = OffsetDateTime::parse(created, &Rfc3339).ok().map(|at| at.unix_timestamp_nanos() / 1_000_000);
-    match at.and_then(|ms| u64::try_from(ms).ok()) {
-        Some(ms) => human::ago(Timestamp(ms), now),
+    match Timestamp::from_rfc3339(created) {
+        Some(at) => human::ago(at, now),
         None => "N/A".into(),
     }
 }

@@ -81,7 +81,7 @@ impl Context {
             }
         };
         let name = path.as_ref().map_or("the Dockerfile".into(), |path| path.display().to_string());
-        let dockerfile = decode(&name, dockerfile).map_err(Failure::Refused)?;
+        let dockerfile = decode(&dockerfile).map_err(|e| Failure::Refused(e.in_file(&name)))?;
         if dockerfile.trim_ascii().is_empty() {
             return Err(Failure::Refused("the Dockerfile is empty".into()));
         }
@@ -112,7 +112,7 @@ impl Context {
             return Ok(Context { files: Files::Archive(start), dockerfile: Vec::new(), file });
         }
         start.extend(read_input()?);
-        let start = decode("the Dockerfile", start).map_err(Failure::Refused)?;
+        let start = decode(&start).map_err(|e| Failure::Refused(e.in_file("standard input")))?;
         if start.trim_ascii().is_empty() {
             return Err(Failure::Refused("standard input is empty: expected a Dockerfile".into()));
         }
@@ -177,7 +177,9 @@ pub fn ignore_text(dir: &Path, dockerfile: Option<&Path>) -> Outcome<String> {
     let own = dockerfile.map(ignore_of).filter(|path| path.exists());
     let path = own.unwrap_or_else(|| dir.join(".dockerignore"));
     match File::open(&path).and_then(read_whole) {
-        Ok(text) => decode_ignore(&path.display().to_string(), &text).map_err(Failure::Refused),
+        Ok(text) => {
+            decode_ignore(&text).map_err(|e| Failure::Refused(e.in_file(&path.display().to_string())))
+        }
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         Err(e) => Err(Failure::io(format!("read {}", path.display()), &e)),
     }
@@ -313,10 +315,10 @@ mod tests {
         let open =
             || Context::open(dir.path().to_str().unwrap(), None).map(|_| ()).map_err(|e| e.to_string());
         for name in [".dockerignore", "Dockerfile.dockerignore", "Dockerfile"] {
-            for mark in ["", "\u{feff}"] {
-                save(name, &format!("{mark}*.pem\r\n"));
-                assert!(open().unwrap_err().contains(&format!("/{name} is in UTF-16")), "{name}");
-            }
+            save(name, "*.pem\r\n");
+            assert!(open().unwrap_err().contains(&format!("/{name}:1: a NUL byte, as in UTF-16")), "{name}");
+            save(name, "\u{feff}*.pem\r\n");
+            assert_eq!(open(), Ok(()), "{name}");
         }
     }
 

@@ -18,6 +18,7 @@ use swarm_types::hash::fnv;
 use swarm_types::meta::{Annotations, Labels, STACK_LABEL};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::time::Timestamp;
+use swarm_types::time::doubled;
 
 use crate::context::Context;
 use crate::control::{Denied, cluster, data, registry_login};
@@ -364,7 +365,7 @@ pub fn failed(draft: &mut Draft, account: &str, name: &str, failure: &Failure) -
             }
             Setback::Unavailable | Setback::Refused => {
                 order.failures = order.failures.saturating_add(1);
-                first.saturating_mul(1 << (order.failures - 1).min(16))
+                doubled(first, order.failures - 1, longest)
             }
         };
         order.retry_at = now.plus(pause.min(longest).max(failure.retry_after.min(LONGEST_PAUSE)));

@@ -11,6 +11,7 @@ use swarm_types::defaults::BACKOFF_RESET;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
+use swarm_types::time::doubled;
 
 use crate::store::View;
 
@@ -33,7 +34,7 @@ pub(super) fn extend(view: &View, task: &Task, at: Timestamp, attempt: Attempt) 
     let earlier = if has_lasted { 0 } else { task.attempt.failures };
     let delay = match earlier.checked_sub(1) {
         None => policy.delay,
-        Some(more) => policy.delay.saturating_mul(2).max(LEAST).saturating_mul(2_u32.saturating_pow(more)),
+        Some(more) => doubled(policy.delay.saturating_mul(2).max(LEAST), more, limit),
     };
     let extra = delay.min(limit).saturating_sub(policy.delay);
     // Waiting is not part of the restart window, or `max_attempts` would never be reached.

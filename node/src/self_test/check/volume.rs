@@ -52,7 +52,7 @@ pub(super) fn backup(cluster: &Cluster) -> Observation {
 fn create_repository(dir: &Path) -> std::io::Result<()> {
     let key = include_bytes!("../repository/key.json");
     let digest = ring::digest::digest(&ring::digest::SHA256, key);
-    let name: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let name = hex::encode(digest);
     for part in ["data", "index", "keys", "locks", "snapshots"] {
         fs::create_dir_all(dir.join(part))?;
     }

@@ -28,8 +28,8 @@ pub fn check(input: &[u8]) {
         drop(report.json("outline"));
     }
     // Here-documents keep their line ends, as in BuildKit.
-    if !text.contains(['\r', '\u{feff}']) && !text.contains("<<") {
-        assert_eq!(Dockerfile::parse(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), parsed);
+    if !text.contains('\r') && !text.contains("<<") {
+        assert_eq!(Dockerfile::parse(&text.replace('\n', "\r\n")), parsed);
     }
 }
 

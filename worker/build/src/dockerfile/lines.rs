@@ -23,7 +23,11 @@ pub(super) struct Lines {
 }
 
 pub(super) fn read(text: &str) -> Result<Lines, DockerfileError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    // Within a line, a carriage return is part of the command.
+    if text.trim_end().contains('\r') && !text.trim_end().contains('\n') {
+        let why = "the lines end with a carriage return alone: save the file with Unix or Windows line ends";
+        return Err(DockerfileError::new(1, why));
+    }
     let escape = escape(text)?;
     let mut rest = text.lines().enumerate().peekable();
     let mut lines = Vec::new();
@@ -150,7 +154,7 @@ mod tests {
 
     #[test]
     fn lines_are_joined_and_comments_left_out() {
-        let text = "\u{feff}# syntax=docker/dockerfile:1\r\nfrom a\r\n\r\n  RUN x && \\\r\n # why\r\n\r\n    y \\  \r\n  z\r\nCMD b\\\\\nUSER c\\";
+        let text = "# syntax=docker/dockerfile:1\r\nfrom a\r\n\r\n  RUN x && \\\r\n # why\r\n\r\n    y \\  \r\n  z\r\nCMD b\\\\\nUSER c\\";
         assert_eq!(texts(text), ["from a", "RUN x &&     y   z", "CMD b\\\\", "USER c"]);
         assert_eq!(texts("#escape=`\nFROM a\nCOPY c:\\ x `\n y"), ["FROM a", "COPY c:\\ x  y"]);
         assert!(read("# escape=x\nFROM a").err().unwrap().why.contains("escape"));
@@ -168,5 +172,11 @@ mod tests {
         assert!(lines[2].here_docs.is_empty() && lines[3].here_docs.is_empty());
         let error = read("FROM a\nRUN <<EOF\nx").err().unwrap();
         assert_eq!((error.line, error.why.contains("only EOF is missing")), (2, true));
+    }
+
+    #[test]
+    fn a_carriage_return_alone_is_named_unless_it_is_part_of_a_command() {
+        assert!(read("# a\rFROM b\r").is_err_and(|e| e.why.contains("carriage return")));
+        assert!(read("FROM b\nRUN tr -d '\r'").is_ok_and(|read| read.lines.len() == 2));
     }
 }

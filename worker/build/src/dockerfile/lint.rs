@@ -25,8 +25,7 @@ const RESERVED: [&str; 2] = ["scratch", "context"];
 
 /// Rules that a comment `# check=skip=A,B` at the start of the Dockerfile switches off; `all` stands for every rule.
 fn skipped(text: &str) -> Vec<String> {
-    let comments =
-        text.trim_start_matches('\u{feff}').lines().map_while(|line| line.trim().strip_prefix('#'));
+    let comments = text.lines().map_while(|line| line.trim().strip_prefix('#'));
     let check = comments.filter_map(|comment| comment.split_once('=')).find(|(key, _)| key.trim() == "check");
     let settings = check.map_or("", |(_, value)| value.trim()).split(';');
     let skip = settings.filter_map(|setting| setting.trim().strip_prefix("skip="));

@@ -6,8 +6,6 @@ use std::time::Duration;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, DATE, HeaderMap, RANGE, RETRY_AFTER, WWW_AUTHENTICATE};
 use reqwest::{Certificate, Client, RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 
 use swarm_types::image::name::{HUB, HUB_REGISTRY};
 
@@ -255,8 +253,8 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     if let Ok(seconds) = until.trim().parse() {
         return Some(Duration::from_secs(seconds));
     }
-    let date = |text: &str| OffsetDateTime::parse(text, &Rfc2822).ok();
-    (date(until)? - date(text(DATE)?)?).try_into().ok()
+    let date = |text: &str| httpdate::parse_http_date(text).ok();
+    date(until)?.duration_since(date(text(DATE)?)?).ok()
 }
 
 #[cfg(test)]

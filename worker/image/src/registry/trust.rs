@@ -5,6 +5,7 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
+use swarm_types::text::file::decode_lossy;
 
 use super::RegistrySettings;
 
@@ -66,8 +67,9 @@ pub(super) fn certificates(settings: &RegistrySettings, host: &str) -> Vec<Vec<u
     let Ok(files) = fs::read_dir(settings.certificates.join(host)) else { return Vec::new() };
     let files =
         files.flatten().map(|file| file.path()).filter(|path| path.extension().is_some_and(|e| e == "crt"));
-    let read = |path: std::path::PathBuf| match fs::read(&path) {
-        Ok(pem) if has_certificate(&pem) => Some(without_mark(pem)),
+    let read = |path: std::path::PathBuf| match fs::read(&path).map(|bytes| decode_lossy(&bytes).into_bytes())
+    {
+        Ok(pem) if has_certificate(&pem) => Some(pem),
         Ok(_) => {
             tracing::warn!(
                 path = %path.display(),
@@ -86,11 +88,6 @@ pub(super) fn certificates(settings: &RegistrySettings, host: &str) -> Vec<Vec<u
 fn has_certificate(pem: &[u8]) -> bool {
     const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
     pem.windows(BEGIN.len()).any(|part| part == BEGIN)
-}
-
-/// Removes a byte order mark, which editors on Windows write, and which would hide the first line.
-fn without_mark(pem: Vec<u8>) -> Vec<u8> {
-    pem.strip_prefix(b"\xef\xbb\xbf").map(<[u8]>::to_vec).unwrap_or(pem)
 }
 
 /// Returns the host and port of a registry, which may be given as a URL.

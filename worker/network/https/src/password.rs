@@ -10,9 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use md5::{Digest, Md5};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::SystemRandom;
+use subtle::ConstantTimeEq;
 use swarm_sys::lock;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
@@ -191,7 +192,7 @@ fn is_of(password: &str, hash: &str) -> bool {
 
 /// Compares without revealing by the time how much is the same.
 fn is_same(a: &[u8], b: &[u8]) -> bool {
-    digest(&SHA256, a).as_ref() == digest(&SHA256, b).as_ref()
+    a.ct_eq(b).into()
 }
 
 /// Returns the hash that `htpasswd -m` makes: MD5 in a thousand rounds, as in crypt(3), with a sign of its own.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use swarm_types::container::cdi::{is_device, split_kind};
+use swarm_types::text::file;
 use swarm_worker_shim::config::Stage;
 
 /// Devices of one kind, with what containers need to use them.
@@ -110,9 +111,8 @@ fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(field: D
 /// # Errors
 /// The reason, without the file's name.
 pub(super) fn parse(content: &[u8]) -> Result<Option<Spec>, String> {
-    let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
-    let text = std::str::from_utf8(content).map_err(|_| "it is not encoded in UTF-8")?;
-    let text = text.replace("\r\n", "\n");
+    let text = file::decode(content).map_err(|e| e.to_string())?;
+    let text = file::with_unix_line_ends(&text);
     if text.trim().is_empty() {
         return Ok(None);
     }

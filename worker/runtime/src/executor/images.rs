@@ -29,7 +29,6 @@ use swarm_worker_executor::{
 use swarm_worker_image::{
     self as image, ErrorClass, ExportError, Image, ImageStore, PushError, Reference, RemoveError,
 };
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
 
@@ -135,9 +134,7 @@ fn info(image: &Image) -> ImageInfo {
 }
 
 fn created(text: &str) -> Timestamp {
-    let parsed = time::OffsetDateTime::parse(text, &Rfc3339).ok();
-    let ms = parsed.map(|t| t.unix_timestamp_nanos() / 1_000_000);
-    Timestamp(ms.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0))
+    Timestamp::from_rfc3339(text).unwrap_or_default()
 }
 
 fn missing(image: &str) -> ExecError {

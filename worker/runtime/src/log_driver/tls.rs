@@ -72,7 +72,7 @@ fn read(driver: &LogDriver, option: &str) -> io::Result<Vec<u8>> {
         return Err(failed(driver, option, "expected a regular file of at most 1 MiB"));
     }
     let bytes = std::fs::read(path).map_err(|e| failed(driver, option, e))?;
-    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+    Ok(swarm_types::text::file::decode_lossy(&bytes).into_bytes())
 }
 
 fn failed(driver: &LogDriver, option: &str, why: impl std::fmt::Display) -> io::Error {

@@ -73,7 +73,7 @@ async fn the_dockerfile_is_left_out_if_the_ignore_file_names_it() {
     // In UTF-16: the client has sent what it excludes.
     let files = [("Dockerfile", text.as_str()), (".dockerignore", "*\0.\0k\0e\0y\0"), ("a.key", "")];
     let why = node.build("", &files, tagged("x")).await.unwrap_err();
-    assert!(why.contains(".dockerignore is in UTF-16"), "{why}");
+    assert!(why.contains(".dockerignore:1: a NUL byte, as in UTF-16"), "{why}");
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ use swarm_proto::v1;
 use swarm_types::id::{NodeId, SnapshotId};
 use swarm_types::node::NodeState;
 use swarm_types::time::Timestamp;
+use swarm_types::time::doubled;
 use swarm_types::volume::snapshot::SnapshotKind;
 use swarm_types::volume::standby::COPY_EVERY;
 use tokio::task::{AbortHandle, JoinSet};
@@ -119,7 +120,7 @@ async fn pull_images(shared: &Shared, group: &CopyJob) {
 
 /// Returns the time from the start of one copy to that of the next, after this many failures in a row.
 fn pause(failures: u32) -> Duration {
-    COPY_EVERY.saturating_mul(2u32.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX)
+    doubled(COPY_EVERY, failures.saturating_sub(1), PAUSE_MAX)
 }
 
 async fn copy_repeatedly(shared: &Shared, group: &CopyJob) {

@@ -132,7 +132,7 @@ proptest! {
     #[test]
     fn line_ends_and_comments_mean_nothing(words in proptest::collection::vec("[a-z]{1,8}", 1..6)) {
         let plain = format!("FROM a\nRUN {}\n", words.join(" "));
-        let saved = format!("\u{feff}# a comment\r\nfrom a\r\n\r\nrun {}\r\n", words.join(" \\\r\n # more\r\n"));
+        let saved = format!("# a comment\r\nfrom a\r\n\r\nrun {}\r\n", words.join(" \\\r\n # more\r\n"));
         let of = |text: &str| Dockerfile::parse(text).unwrap().stages[0].steps[0].instruction.clone();
         prop_assert_eq!(of(&plain), of(&saved));
     }
