@@ -1,4 +1,4 @@
-//! Opens a backup of each release that has the command `backup create`. Each is of a test cluster with the secret `hello`.
+//! Opens a backup of each release that has the command `backup create`. Each is of a test cluster with a secret that contains `hello`.
 
 use std::fs;
 use std::io::Read;

@@ -137,7 +137,7 @@ pub(crate) async fn join(
         csr: key.request()?.into(),
         availability: wish.availability.into(),
         hostname: wish.hostname.clone(),
-        level: swarm_types::version::Version::CURRENT.0,
+        level: swarm_types::cluster::version::Version::CURRENT.0,
         volumes: volumes.iter().map(Into::into).collect(),
     };
     let answer = CaClient::new(channel).join_cluster(request).await.map_err(JoinError::Refused)?.into_inner();

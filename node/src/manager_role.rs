@@ -198,7 +198,7 @@ impl Candidate<'_> {
 /// Builds the request to join the Raft group. `raft_id` is this manager's id in the group; 0 if it has none.
 fn join_request(record: &NodeRecord, raft_id: u64) -> v1::JoinGroupRequest {
     let (node_id, addr) = (record.node().to_string(), record.advertise_addr.clone());
-    v1::JoinGroupRequest { node_id, addr, raft_id, level: swarm_types::version::Version::CURRENT.0 }
+    v1::JoinGroupRequest { node_id, addr, raft_id, level: swarm_types::cluster::version::Version::CURRENT.0 }
 }
 
 /// Returns when the managers have made this node a worker, as reported by the agent; never, if no agent runs yet.

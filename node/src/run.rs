@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn nothing_is_opened_in_a_directory_of_a_newer_version() {
         let (state, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let level = swarm_types::version::Version::CURRENT.0 + 1;
+        let level = swarm_types::cluster::version::Version::CURRENT.0 + 1;
         std::fs::write(state.path().join("node.json"), format!(r#"{{"requires_newer_swarmd": {level}}}"#))
             .unwrap();
         let args = Args::parse_from([

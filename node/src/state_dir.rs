@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_sys::file::{self, Durability};
+use swarm_types::cluster::version::Version;
 use swarm_types::id::{ClusterId, NodeId};
-use swarm_types::version::Version;
 
 /// Time for which a starting daemon waits for the end of the previous one.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use prost::Message;
 use prost::encoding::decode_varint;
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::Request;

@@ -4,7 +4,7 @@
 use std::fs;
 
 use clap::{Arg, Command};
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 
 /// Returns the lines that `program` no longer accepts, each with the reason.
 pub(crate) fn refused(mut program: Command) -> Vec<String> {

@@ -4,6 +4,7 @@
 
 pub mod admin_certificate;
 pub mod backup_file;
+pub mod build;
 pub mod port_conflict;
 pub mod rebalancing;
 pub mod upgrade;
@@ -20,13 +21,13 @@ use ipnet::IpNet;
 
 use crate::alert::Alerts;
 use crate::cluster::admin_certificate::AdminCertificate;
+use crate::cluster::version::Version;
 use crate::defaults;
 use crate::id::{ClusterId, NodeId};
 use crate::meta::{Annotations, Meta};
 use crate::network::floating::FloatingAddress;
 use crate::network::published_ports::{ModeOrigin, PublishedPorts};
 use crate::time::Timestamp;
-use crate::version::Version;
 use crate::volume::backup::BackupTarget;
 
 /// The cluster as stored. There is exactly one, named `default`.

@@ -25,7 +25,6 @@ pub mod alert;
 pub mod cluster;
 pub mod node;
 pub mod rights;
-pub mod version;
 pub mod web;
 
 pub mod template;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use crate::cluster::version::Version;
 use crate::id::NodeId;
 use crate::meta::{Annotations, Labels, Meta};
 use crate::network::NetworkConfig;
@@ -13,7 +14,6 @@ use crate::standalone::{StandalonePlaces, StandaloneRequest};
 use crate::task::placement::Platform;
 use crate::task::resources::Resources;
 use crate::time::Timestamp;
-use crate::version::Version;
 
 /// A node as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

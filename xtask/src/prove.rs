@@ -357,7 +357,7 @@ mod tests {
         assert_eq!(selected(&["machines/arm64"]).unwrap(), ["machines/arm64"]);
         assert!(selected(&["machines"]).unwrap().contains(&"machines/debian13"));
         assert_eq!(selected(&[]).unwrap().len(), all().count());
-        for unknown in ["machine", "arm64", "machines/debian", "--fast"] {
+        for unknown in ["machine", "debian13", "machines/debian", "--fast"] {
             assert!(selected(&["machines", unknown]).is_err(), "{unknown}");
         }
     }

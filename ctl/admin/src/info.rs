@@ -11,8 +11,8 @@ use swarm_ctl_base::output::template::Template;
 use swarm_ctl_base::output::{self, human};
 use swarm_ctl_base::system;
 use swarm_proto::v1::{ClusterSpec, InfoRequest, InfoResponse};
+use swarm_types::cluster::version::Version;
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

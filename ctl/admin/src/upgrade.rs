@@ -16,10 +16,10 @@ use swarm_ctl_base::output::listing::{Format, Listing};
 use swarm_ctl_base::ssh::Destination;
 use swarm_ctl_cluster::{domain, dry_run};
 use swarm_proto::v1;
+use swarm_types::cluster::build::is_older;
 use swarm_types::cluster::upgrade::{Member, Presence, Snapshot, Step, Upgrade, check_path, next, order};
-use swarm_types::cluster::version::is_older;
+use swarm_types::cluster::version::{self, Version};
 use swarm_types::node::{Node, NodeState, Role};
-use swarm_types::version::{self, Version};
 use tokio::time::{Instant, sleep};
 
 use crate::remote::install::Installed;

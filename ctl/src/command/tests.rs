@@ -10,13 +10,13 @@ use swarm_ctl_base::client;
 use swarm_ctl_docker::buildx;
 use swarm_proto::v1;
 use swarm_proto::v1::control_server::{Control, ControlServer};
+use swarm_types::cluster::version::Version;
 use swarm_types::network::Network;
 use swarm_types::service::Service;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task};
 use swarm_types::testing;
-use swarm_types::version::Version;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -420,7 +420,7 @@ async fn nothing_is_sent_that_an_older_leader_would_drop() {
 }
 
 #[tokio::test]
-async fn an_older_manager_gets_no_change_from_a_dry_run() {
+async fn a_dry_run_that_fails_changes_nothing() {
     let lines = [
         "service create --dry-run --name web image:1",
         "service update --dry-run --force web",
@@ -443,7 +443,7 @@ async fn an_older_manager_gets_no_change_from_a_dry_run() {
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     for (line, outcome) in lines.iter().zip(outcomes) {
         let text = outcome.unwrap_err().to_string();
-        assert!(text.starts_with("dry run failed, and nothing was changed: "), "{line}: {text}");
+        assert!(text.starts_with("This node cannot handle the request"), "{line}: {text}");
     }
     assert!(fake.sent.lock().unwrap().is_empty() && fake.demoted.lock().unwrap().is_empty());
 }
@@ -453,7 +453,7 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
     let lines = ["service rollback --to 7 --dry-run web", "service rollback --to 6 --dry-run web"];
     let (outcomes, fake) = run_all(Fake::default(), &lines).await;
     let texts: Vec<_> = outcomes.iter().map(|o| o.as_ref().unwrap_err().to_string()).collect();
-    assert!(texts[0].starts_with("dry run failed, and nothing was changed: "), "{texts:?}");
+    assert!(texts[0].starts_with("This node cannot handle the request"), "{texts:?}");
     assert!(texts[1].contains("available versions are 7 to 7"), "{texts:?}");
     let spec = Some((&testing::service("web").image("image:0").build()).into());
     let update = v1::UpdateServiceRequest {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use serde_json::Value;
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -67,12 +67,14 @@ impl<const IS_LOCAL: bool> Service<Request<Body>> for Manager<IS_LOCAL> {
             let kind = if is_config { ".config" } else { "" };
             let value = if value.is_empty() { value } else { format!(".{value}") };
             let name = format!("{method}{kind}{value}");
-            Ok(response(std::fs::read(folder.join(name)).ok()))
+            // The recorded cluster has no floating address.
+            let none = (method == "ListAddresses").then(|| vec![0; HEADER_BYTES]);
+            Ok(response(std::fs::read(folder.join(name)).ok().or(none)))
         })
     }
 }
 
-/// The manager of the old release does not know calls without a recorded answer.
+/// Calls without a recorded answer fail.
 fn response(recorded: Option<Vec<u8>>) -> Response<Body> {
     const UNIMPLEMENTED: &str = "12";
     let code = if recorded.is_some() { "0" } else { UNIMPLEMENTED };

@@ -74,22 +74,15 @@ async fn the_output_so_far_ends_without_a_stream() {
 }
 
 #[tokio::test]
-async fn a_container_is_exported_by_nodes_that_can() {
-    for (without_mounts, status) in [(true, 200), (false, 501)] {
-        let info = v1::FileInfo { without_mounts, ..v1::FileInfo::default() };
-        let pieces = [Read::Info(info), Read::Data("archive".into())];
-        let pieces = pieces.map(|message| v1::ReadFilesResponse { message: Some(message) }).to_vec();
-        let services = node(standalone("tool", State::Exited)).stream("NodeApi/ReadFiles", pieces);
-        let world = World::new(services);
-        let reply = world.get("/v1.50/containers/tool/export").await;
-        assert_eq!(
-            (reply.status, reply.body.contains("archive")),
-            (status, without_mounts),
-            "{}",
-            reply.body
-        );
-        assert!(world.services.asked::<v1::ReadFilesRequest>("ReadFiles").without_mounts);
-    }
+async fn a_container_is_exported_without_its_mounts() {
+    let info = v1::FileInfo { without_mounts: true, ..v1::FileInfo::default() };
+    let pieces = [Read::Info(info), Read::Data("archive".into())];
+    let pieces = pieces.map(|message| v1::ReadFilesResponse { message: Some(message) }).to_vec();
+    let services = node(standalone("tool", State::Exited)).stream("NodeApi/ReadFiles", pieces);
+    let world = World::new(services);
+    let reply = world.get("/v1.50/containers/tool/export").await;
+    assert_eq!((reply.status, reply.body.contains("archive")), (200, true), "{}", reply.body);
+    assert!(world.services.asked::<v1::ReadFilesRequest>("ReadFiles").without_mounts);
 }
 
 /// Request of Docker 28.2 for `docker import --change 'CMD sh' files.tar app:1`.

@@ -225,7 +225,8 @@ async fn a_node_that_is_no_manager_says_so_in_dockers_words() {
     for (state, words) in [("inactive", "docker swarm init"), ("active", "Worker nodes can't")] {
         let services = Services::default().answer("LocalNode/Info", info(state, false)).refuse(
             "Control/ListNodes",
-            Status::failed_precondition("This node is not a swarm manager. Run this elsewhere."),
+            Refusal::NotAManager
+                .mark(Status::failed_precondition("This node is not a swarm manager. Run this elsewhere.")),
         );
         let reply = World::new(services).get("/nodes").await;
         assert_eq!(reply.status, 503);
@@ -270,8 +271,8 @@ async fn without_a_quorum_the_reason_is_told() {
 async fn without_a_leader_reads_are_answered_and_marked_stale() {
     let lost = "the cluster has no leader: 1 of 3 managers reachable, 2 needed; `--stale` lets `node ls` show the last known state";
     let services = manager()
-        .refuse("Control/ListNodes", Status::unavailable(lost))
-        .refuse("Control/GetNode", Status::unavailable(lost))
+        .refuse("Control/ListNodes", Refusal::NoLeader.mark(Status::unavailable(lost)))
+        .refuse("Control/GetNode", Refusal::NoLeader.mark(Status::unavailable(lost)))
         .answer("Control/ListNodes stale", v1::ListNodesResponse::default());
     let world = World::new(services);
     let reply = world.get("/nodes").await;

@@ -7,11 +7,11 @@ use prost::Message;
 use swarm_manager_core::store::{Change, KeptVersions, Key, Object, SpecSource, Transaction};
 use swarm_proto::convert::Malformed;
 use swarm_proto::v1;
+use swarm_types::cluster::version::Version;
 use swarm_types::id::ServiceId;
 use swarm_types::service::version::Author;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 /// Error: the bytes are not a transaction or a part of a snapshot.
 #[derive(Debug, thiserror::Error)]

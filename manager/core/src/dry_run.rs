@@ -306,7 +306,7 @@ fn is_updating(service: &Service) -> bool {
 pub fn upgrade_node(draft: &mut Draft, id: &NodeId) -> Result<(), Denied> {
     let missing = || Denied::NotFound { kind: "node", name: id.to_string() };
     let mut node = Node::clone(draft.node(id).ok_or_else(missing)?);
-    node.description.version = node.description.version.max(swarm_types::version::Version::CURRENT);
+    node.description.version = node.description.version.max(swarm_types::cluster::version::Version::CURRENT);
     draft.put_node(node);
     Ok(())
 }

@@ -387,7 +387,7 @@ impl Leader {
         let mut wake = run(parked, "sessions", &mut self.sessions, &mut plan, ids, now);
         note("sessions", &plan);
         // After the sessions, so that it sees the nodes which have just returned.
-        guard(parked, "version", || crate::version::plan(&mut plan));
+        guard(parked, "version", || crate::node::version::plan(&mut plan));
         note("version", &plan);
         // Needs no timer of its own: the sessions cause a pass in each heartbeat period.
         guard(parked, "addresses", || address::holder::plan(&mut plan, &|id| self.sessions.liveness(id)));

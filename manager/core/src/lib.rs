@@ -31,7 +31,6 @@ pub mod monitoring;
 
 pub mod image;
 pub mod node;
-pub mod version;
 
 pub mod leader;
 

@@ -5,10 +5,11 @@
 //! Never:   sends a message.
 //! Start:   [`dispatcher`].
 //!
-//! Files in reading order: `dispatcher.rs`, `absence.rs`, `promotion.rs`, `own_address.rs`. In other crates:
-//! `types/src/node.rs`, `manager/server/src/node.rs`.
+//! Files in reading order: `dispatcher.rs`, `absence.rs`, `promotion.rs`, `own_address.rs`, `version.rs`.
+//! In other crates: `types/src/node.rs`, `manager/server/src/node.rs`.
 
 pub mod absence;
 pub mod dispatcher;
 pub mod own_address;
 pub mod promotion;
+pub mod version;

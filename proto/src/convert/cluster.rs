@@ -6,11 +6,11 @@ use std::time::Duration;
 use swarm_types::alert::Alerts;
 use swarm_types::cluster::admin_certificate::{AdminCertificate, Suspension, Validity};
 use swarm_types::cluster::rebalancing::{FailedMove, Rebalancing};
+use swarm_types::cluster::version::Version;
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::NodeId;
 use swarm_types::network::published_ports::{ModeOrigin, PublishedPorts};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 use swarm_types::volume::backup::BackupTarget;
 use swarm_types::web::WebAccess;
 

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
+use swarm_types::cluster::version::Version;
 use swarm_types::node::{
     Availability, ManagerMembership, Node, NodeDescription, NodeReason, NodeSpec, NodeState, NodeStatus, Role,
 };
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use super::network::{addrs, short, texts};
 use super::standalone::{from_places, places};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_types::cluster::version::Version;
 use swarm_types::domain::Domain;
 use swarm_types::domain::rule::Rules;
 use swarm_types::job::run::Runs;
@@ -14,7 +15,6 @@ use swarm_types::service::{
 };
 use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use super::{Malformed, id, nested, required};
 use crate::v1;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use swarm_proto::rights::{RIGHTS, is_writing};
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 
 /// Fields that work at every cluster version.
 const UNSTAMPED: &[&str] = &[

@@ -135,7 +135,7 @@ fn encodings_and_line_ends() {
         assert_eq!(Machine::default().file("/app/compose.yaml", bytes).yaml(), expected);
     }
     let errors = Machine::default().file("/app/compose.yaml", b"services: # \xe4\n").errors();
-    assert!(errors.starts_with("compose.yaml:1:13: byte 0xE4 is not UTF-8"), "{errors}");
+    assert!(errors.starts_with("compose.yaml:1:13: not UTF-8"), "{errors}");
 }
 
 #[test]

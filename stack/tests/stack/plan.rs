@@ -539,7 +539,7 @@ fn a_refusal_names_its_remedy() {
     assert_eq!(refused(renamed, true), "");
     assert!(refused(renamed, false).ends_with("add --prune to remove it"));
     let with_step = renamed.replace("image: x", "image: x, x-pre_deploy: {command: up}");
-    assert!(refused(&with_step, true).contains("`swarmctl service rm shop_web`"));
+    assert_eq!(refused(&with_step, true), "", "the managers hand the port over after the step");
     assert!(refused("web: {image: x, deploy: {mode: global}}", true).contains("rename it in the files"));
 }
 

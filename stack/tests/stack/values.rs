@@ -18,13 +18,11 @@ const CASES: usize = 5000;
 const VARIABLES: [(&str, &str); 2] = [("S", "set"), ("E", "")];
 
 /// Texts for which we differ from Compose on purpose.
-const EXCEPTIONS: [&str; 4] = [
+const EXCEPTIONS: [&str; 3] = [
     // Compose reads a variable without a name after the value.
     "\"${S?${U-ü0}\" =}\" # c",
     "\"${U:-{$O }\"=\"\"",
     "\n:${U--a\"}a\\\\",
-    // We accept a default with a line break, and a word after the quote, as Compose does.
-    "\"\n${S? }${E:-${F}b\n$S}${S}\"a",
 ];
 
 /// The value of `V`, or `unset`; none if the files are refused.
@@ -123,18 +121,14 @@ fn values_are_those_of_compose() {
     assert!(wrong.is_empty(), "{} are wrong:\n{}", wrong.len(), wrong[..wrong.len().min(40)].concat());
     expect_test::expect![[r#"
         {
-            "compose: has a corrected value": 381,
-            "compose: is accepted now": 340,
-            "compose: is an exception": 4,
-            "compose: stays accepted, although Compose refuses it": 358,
-            "compose: was as in Compose": 3917,
-            "stack: has a corrected value": 372,
-            "stack: is accepted now": 547,
-            "stack: is an exception": 4,
+            "compose: is accepted, although Compose refuses it": 356,
+            "compose: is an exception": 3,
+            "compose: is as in Compose": 4641,
+            "stack: is accepted, although Compose refuses it": 351,
+            "stack: is an exception": 3,
             "stack: is an invalid template": 14,
-            "stack: stays accepted, although Compose refuses it": 353,
-            "stack: stays as in `docker stack`": 3,
-            "stack: was as in Compose": 3707,
+            "stack: is as in Compose": 4629,
+            "stack: is as in `docker stack`": 3,
         }
     "#]]
     .assert_debug_eq(&counts);

@@ -484,7 +484,6 @@ async fn the_record_of_a_stack_is_limited_and_redacted_as_its_services_are() {
     let prune = Change::RemoveService(v1::RemoveServiceRequest { reference: "shop_web".into() });
     admin.apply(deploy("shop", 2, prune)).await.unwrap();
 
-    let configs = v1::ListDataRequest { kind: v1::DataKind::Config.into(), ..Default::default() };
     for (rights, expected) in [
         ("operator,stack=shop", [true, true]),
         ("viewer", [true, false]),
@@ -492,11 +491,9 @@ async fn the_record_of_a_stack_is_limited_and_redacted_as_its_services_are() {
     ] {
         let mut control = client(rights).await;
         let record = control.list_stacks(v1::ListStacksRequest::default()).await.unwrap().into_inner();
-        let derived = control.list_data(configs).await.unwrap().into_inner();
-        for answer in [record.encode_to_vec(), derived.encode_to_vec()] {
-            let found = ["shop_web", "MARK"].map(|word| String::from_utf8_lossy(&answer).contains(word));
-            assert_eq!(found, expected, "{rights}");
-        }
+        let found =
+            ["shop_web", "MARK"].map(|word| String::from_utf8_lossy(&record.encode_to_vec()).contains(word));
+        assert_eq!(found, expected, "{rights}");
     }
     let foreign = client("operator,stack=blog")
         .await

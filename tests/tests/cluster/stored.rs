@@ -23,6 +23,7 @@ use swarm_manager_raft::{
 use swarm_manager_server::raft::state::{ClusterState, Machine, Rejected, Verdict};
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, Host, TestClock, eventually, wire};
+use swarm_types::cluster::version::Version;
 use swarm_types::defaults;
 use swarm_types::id::Seed;
 use swarm_types::network::set::NetworkSet;
@@ -31,7 +32,6 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 use swarm_types::volume::Volume;
 use swarm_worker_agent::journal::Journal;
 use swarm_worker_executor::Executor;
@@ -242,7 +242,8 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
             let then = then.iter().find(|then| then.id == service.id).unwrap();
             // These fields describe the sender of a spec, not the service.
             let sender = then.spec.as_ref().unwrap();
-            for spec in service.spec.iter_mut().chain(&mut service.previous_spec) {
+            let pending = service.pending.iter_mut().flat_map(|pending| &mut pending.spec);
+            for spec in service.spec.iter_mut().chain(&mut service.previous_spec).chain(pending) {
                 (spec.knows_domains, spec.knows_node_bridge) =
                     (sender.knows_domains, sender.knows_node_bridge);
                 (spec.sender_level, spec.knows_level_5) = (sender.sender_level, sender.knows_level_5);
@@ -258,7 +259,10 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
             let then = then.iter().find(|then| then.id == task.id).unwrap();
             let reason = then.status.as_ref().map_or(0, |status| status.reason);
             task.status.iter_mut().filter(|_| reason == 0).for_each(|status| status.reason = 0);
-            task
+            // A leader keeps the steps of a start in its memory.
+            let is_transient =
+                |status: &v1::TaskStatus| status.message == "prepared" && status.applied_at_ms == 0;
+            v1::Task { status: then.status.clone().filter(is_transient).or(task.status), ..task }
         };
         assert_same(view.tasks().map(|t| as_then(t)), then.clone().into_iter());
         compare_data(&state, &recorded);
@@ -327,7 +331,8 @@ async fn stopped_cluster(recorded: &Recorded) -> (TcpListener, Cluster) {
     .await;
     let cluster = Cluster::found(recorded.0.path(), &[("m1", M1), ("w1", W1)], recorded.clock());
     // The recorded cluster has a backup target, and the executors of this test have no volumes to write to it.
-    cluster.expect_log(&["cluster backup cannot be copied"]);
+    // Its receiver of alerts is a loopback address on which nothing listens.
+    cluster.expect_log(&["cluster backup cannot be copied", "alert notification cannot be sent"]);
     for host in &cluster.hosts {
         have_containers(host, &recorded.running(&host.name)).await;
     }
@@ -346,8 +351,8 @@ fn the_backups_of_all_releases_hold_their_objects() {
         let (state, mut machine) = ClusterState::new();
         machine.restore(&mut content).unwrap();
         let view = state.view();
-        let secret = view.data_by_name(swarm_types::data::DataKind::Secret, "hello").unwrap();
-        assert_eq!(&secret.spec.content.0[..], b"hello\n", "{path:?}");
+        let secrets = Vec::from_iter(view.data().map(|secret| &secret.spec.content.0[..]));
+        assert_eq!(secrets, [b"hello\n"], "{path:?}");
         assert!(
             view.cluster().is_some() && view.nodes().next().is_some() && view.ingress_network().is_some()
         );

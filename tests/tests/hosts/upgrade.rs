@@ -19,7 +19,7 @@ use std::time::Instant;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_tests::hosts::{Hosts, Load, TaskRow, Traffic, until};
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 use tempfile::TempDir;
 
 use crate::network_update::{SERVER, address, head, vip};

@@ -1,6 +1,6 @@
 //! What code must have, and what only one module may do.
 
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 
 use crate::{CORES, before_tests, files, no_complaints, sources};
 

@@ -38,7 +38,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("tests/bench", 48),
     ("tests/sim", 189),
     ("types", 14),
-    ("worker/agent", 59),
+    ("worker/agent", 58),
     ("worker/archive", 1),
     ("worker/build", 30),
     ("worker/image", 56),
@@ -49,7 +49,7 @@ const VAGUE_NAMES: &[(&str, usize)] = &[
     ("worker/network/wireguard", 68),
     ("worker/repository", 6),
     ("worker/runtime", 97),
-    ("worker/shim", 29),
+    ("worker/shim", 28),
     ("worker/volume", 3),
     ("xtask", 5),
 ];

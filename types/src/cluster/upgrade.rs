@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use super::version;
+use super::build;
 use crate::id::NodeId;
 use crate::node::Role;
 
@@ -122,8 +122,8 @@ pub fn order<'a>(members: &'a [Member], remaining: &BTreeSet<NodeId>) -> Vec<&'a
 pub fn check_path(members: &[Member], target: &str) -> Result<(), String> {
     let counts = |one: &&Member| matches!(one.presence, Presence::Ready | Presence::Awaited);
     let reported = members.iter().filter(counts).filter(|one| !one.release.is_empty());
-    let behind = Vec::from_iter(reported.filter_map(|one| Some((one, version::step(&one.release, target)?))));
-    let Some((oldest, step)) = behind.iter().min_by_key(|(one, _)| version::number(&one.release)) else {
+    let behind = Vec::from_iter(reported.filter_map(|one| Some((one, build::step(&one.release, target)?))));
+    let Some((oldest, step)) = behind.iter().min_by_key(|(one, _)| build::number(&one.release)) else {
         return Ok(());
     };
     let (name, release) = (&oldest.name, &oldest.release);

@@ -90,7 +90,7 @@ impl FakeExecutor {
     /// Creates a node with this host name, 4 CPUs and 8 GiB.
     pub fn new(hostname: &str) -> Arc<Self> {
         let description = NodeDescription {
-            version: swarm_types::version::Version::CURRENT,
+            version: swarm_types::cluster::version::Version::CURRENT,
             hostname: hostname.into(),
             platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
             resources: Resources { nano_cpus: 4 * NANO_CPU, memory_bytes: 8 << 30 },
@@ -116,7 +116,7 @@ impl FakeExecutor {
     }
 
     /// Sets the release that the node reports from its next session on.
-    pub fn set_version(&self, version: swarm_types::version::Version) {
+    pub fn set_version(&self, version: swarm_types::cluster::version::Version) {
         let description = &mut swarm_sys::lock(&self.inner).description;
         (description.version, description.engine_version) = (version, version.to_string());
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use swarm_proto::v1::{LogCollector, ManagerStatus, NodeNetworkCheck};
 use swarm_types::alert::Alerts;
-use swarm_types::cluster::version::{self, is_older};
+use swarm_types::cluster::build::{self, is_older};
 use swarm_types::node::{Node, NodeState};
 use swarm_types::time::Timestamp;
 
@@ -270,7 +270,7 @@ fn newest(cluster: &Cluster) -> Option<String> {
 
 fn version_of(facts: &NodeFacts) -> String {
     let description = &facts.node.description;
-    version::full(&description.engine_version, &description.engine_build)
+    build::full(&description.engine_version, &description.engine_build)
 }
 
 fn versions(cluster: &Cluster) -> Vec<Finding> {

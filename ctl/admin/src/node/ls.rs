@@ -9,8 +9,8 @@ use swarm_ctl_base::output::{self, human};
 use swarm_gateway_model::filter::Filters;
 use swarm_gateway_model::filter::node::{LIST, NodeFilter};
 use swarm_proto::v1::{GetClusterRequest, ListNodesRequest, ManagerStatus, NextRoot};
+use swarm_types::cluster::version::{self, Version};
 use swarm_types::node::{Node, NodeState};
-use swarm_types::version::{self, Version};
 
 use crate::backup;
 

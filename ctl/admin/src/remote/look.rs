@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use swarm_ctl_base::output::human;
 use swarm_ctl_base::ssh::quoted;
+use swarm_types::cluster::build;
 use swarm_types::cluster::port_conflict::{UsedPorts, conflict};
-use swarm_types::cluster::version;
 use swarm_types::time::Timestamp;
 
 /// Command line of `swarmctl` on a machine, for the machine's own daemon.
@@ -117,7 +117,7 @@ impl Facts {
     }
     /// Version of the installed programs; empty if there are none.
     pub(crate) fn version(&self) -> String {
-        version::printed(self.get("version"))
+        build::printed(self.get("version"))
     }
     /// Digest of the installed programs of `install.sh`, one after the other.
     pub(crate) fn digest(&self) -> &str {
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn the_script_runs_in_any_posix_shell() {
         let script = script(&["10.0.0.1:2377".into(), "[fd00::1]:2377".into()]);
-        assert!(script.contains("'/dev/tcp/10.0.0.1/2377'") && script.contains("'/dev/tcp/fd00::1/2377'"));
+        assert!(script.contains(" /dev/tcp/10.0.0.1/2377") && script.contains(" /dev/tcp/fd00::1/2377"));
         let checked = std::process::Command::new("sh").args(["-n", "-c", &script]).output().unwrap();
         assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
         // Without managers it only reads what is on this machine.

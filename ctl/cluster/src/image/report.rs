@@ -125,7 +125,9 @@ mod tests {
         report.take(news("m1", "", true, ""));
         assert_eq!(report.summary("Loaded image"), ["Loaded image: demo:1 (m1, m2)"]);
         assert!(!report.failed());
-        assert_eq!(report.take(news("w2", "", true, NODE_DOWN)).unwrap(), "w2: skipped, the node is down");
+        let down =
+            ImageProgress { failure: ImageFailure::NodeDown.into(), ..news("w2", "", true, NODE_DOWN) };
+        assert_eq!(report.take(down).unwrap(), "w2: skipped, the node is down");
         assert!(!report.failed(), "the others have it");
         assert_eq!(report.take(news("w1", "", true, "disk full")), None);
         report.take(news("w3", "", true, "disk full"));
@@ -144,7 +146,8 @@ mod tests {
             ..ImageProgress::default()
         };
         let mut report = Report { removes: true, ..Report::default() };
-        assert_eq!(report.take(gone("m2", "No such image: abs:1", &[])), None);
+        let missing = gone("m2", "No such image: abs:1", &[]);
+        assert_eq!(report.take(ImageProgress { failure: ImageFailure::NoSuchImage.into(), ..missing }), None);
         assert!(report.failed(), "nobody had it");
         report.take(gone("m1", "", &["Untagged: abs:1", "Deleted: sha256:1"]));
         assert_eq!(report.summary(""), ["Untagged: abs:1 (m1)", "Deleted: sha256:1 (m1)"]);

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 use swarm_ctl_base::output::printed;
 use swarm_proto::v1;
 use swarm_stack::{NAMESPACE_LABEL, REVISION_LABEL};
+use swarm_types::cluster::ClusterSpec;
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::service::{Mode, Service};
+use swarm_types::stack::{Deploy, DeployState, ReturnPoint, Stack};
 use swarm_types::testing;
 use swarm_types::time::schedule::Schedule;
 use tokio::net::UnixListener;
@@ -46,8 +48,16 @@ struct Manager {
 impl Manager {
     fn answer(&self, method: &str, request: &[u8]) -> Result<Vec<u8>, Code> {
         match method {
-            "ListNetworks" | "ListVolumes" | "ListData" | "ListTasks" | "GetServiceHistory"
-            | "ListStacks" => Ok(Vec::new()),
+            "ListNetworks" | "ListVolumes" | "ListData" | "ListTasks" | "GetServiceHistory" => Ok(Vec::new()),
+            "GetCluster" => {
+                let cluster =
+                    v1::Cluster { spec: Some((&ClusterSpec::default()).into()), ..v1::Cluster::default() };
+                Ok(v1::GetClusterResponse { cluster: Some(cluster), ..Default::default() }.encode_to_vec())
+            }
+            "ListStacks" => {
+                Ok(v1::ListStacksResponse { stacks: vec![(&shop()).into()], keeps_deploys: true }
+                    .encode_to_vec())
+            }
             "ListServices" => Ok(v1::ListServicesResponse { services: vec![entry(&web())] }.encode_to_vec()),
             "GetService" => {
                 let name = v1::GetServiceRequest::decode(request).unwrap().reference;
@@ -100,6 +110,18 @@ fn response(answer: Result<Vec<u8>, Code>) -> Response<Body> {
     let end = HeaderMap::from_iter([("grpc-status".parse().unwrap(), "0".parse().unwrap())]);
     let body = Full::new(Bytes::from(framed)).with_trailers(std::future::ready(Some(Ok(end))));
     Response::builder().header("content-type", "application/grpc").body(Body::new(body)).unwrap()
+}
+
+fn shop() -> Stack {
+    let deploy = |number| Deploy { number, state: DeployState::Succeeded, ..Deploy::default() };
+    let return_point = Some(ReturnPoint { deploy: 1, ..ReturnPoint::default() });
+    Stack {
+        id: Stack::id_of("shop"),
+        name: "shop".into(),
+        deploys: vec![deploy(1), deploy(2)],
+        return_point,
+        ..Stack::default()
+    }
 }
 
 fn web() -> Service {
@@ -211,7 +233,7 @@ async fn with_a_format_the_output_has_only_the_steps() {
 
 #[tokio::test]
 async fn a_deploy_shows_its_objects_without_steps_unless_a_script_reads_them() {
-    for code in [Code::Unimplemented, Code::PermissionDenied, Code::ResourceExhausted, Code::Internal] {
+    for code in [Code::PermissionDenied, Code::ResourceExhausted, Code::Internal] {
         let ran = run(DEPLOY, code).await;
         ran.assert_only_dry_run("CreateService");
         assert!(

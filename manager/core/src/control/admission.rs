@@ -43,7 +43,7 @@ pub(crate) fn admit(draft: &mut Draft, id: &ServiceId, spec: &mut ServiceSpec) -
     crate::job::cronjob::admit(draft, id, spec);
     swarm_types::network::port_source::mark(spec);
     if spec.endpoint.ports.iter().any(|port| port.host_ip.is_some_and(|ip| ip.is_unspecified())) {
-        crate::version::require(draft, "a port on 0.0.0.0 or [::]")?;
+        crate::node::version::require(draft, "a port on 0.0.0.0 or [::]")?;
     }
     label_domain::read(draft, id, spec);
     refer(draft, spec)?;

@@ -5,12 +5,12 @@
 //! Never:   generates keys or tokens: the caller passes them in.
 //! Start:   [`found`], [`join`].
 
+use swarm_types::cluster::version::Version;
 use swarm_types::cluster::{Cluster, ClusterSpec, JoinTokens, NextRoot, RootCa, UnlockKey};
 use swarm_types::id::{ClusterId, NodeId};
 use swarm_types::network::published_ports::ModeOrigin;
 use swarm_types::node::{Availability, ManagerMembership, Node, NodeDescription, NodeSpec, NodeStatus, Role};
 use swarm_types::valid;
-use swarm_types::version::Version;
 use swarm_types::volume::HeldVolume;
 
 use super::{Denied, in_sequence};

@@ -40,8 +40,8 @@ pub fn update(
     if node.spec.role == Role::Worker && spec.role == Role::Manager {
         // One that has not registered yet had at least the cluster version when it joined.
         let is_new = node.description == NodeDescription::default();
-        let reported = if is_new { crate::version::of(draft) } else { node.description.version };
-        crate::version::admit_manager(&format!("node {}", node.display_name()), reported)?;
+        let reported = if is_new { crate::node::version::of(draft) } else { node.description.version };
+        crate::node::version::admit_manager(&format!("node {}", node.display_name()), reported)?;
         admit_manager(draft)?;
     }
     if node.spec.availability != Availability::Drain && spec.availability == Availability::Drain {

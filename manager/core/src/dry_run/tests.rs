@@ -96,7 +96,7 @@ fn a_task_on_a_silent_node_does_not_stop() {
 #[test]
 fn an_upgrade_starts_and_stops_no_task() {
     let (mut world, _) = world();
-    world.edit_node("w1", |node| node.description.version = swarm_types::version::Version::PREVIOUS);
+    world.edit_node("w1", |node| node.description.version = swarm_types::cluster::version::Version::PREVIOUS);
     assert_eq!(forecast(&world, |draft| upgrade_node(draft, &"w1".into())), [""; 0]);
 }
 

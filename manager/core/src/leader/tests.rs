@@ -8,6 +8,7 @@ use crate::control;
 use crate::node::dispatcher::CloseReason;
 use crate::reason::Reason;
 use crate::store::{Draft, Object, Refused, Store, Transaction};
+use swarm_types::cluster::version::Version;
 use swarm_types::id::ServiceId;
 use swarm_types::network::set::{NetworkSet, NetworksMessage};
 use swarm_types::node::{Availability, NodeDescription, NodeState, Role};
@@ -16,7 +17,6 @@ use swarm_types::task::Task;
 use swarm_types::task::assignment::{AssignmentChange, AssignmentsKind, AssignmentsMessage};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
-use swarm_types::version::Version;
 
 /// Session of an agent, and its content as received from the leader.
 #[derive(Default)]

@@ -1,14 +1,15 @@
 //! The cluster version rises with the last node, and no order of events blocks an upgrade or admits an older node.
 
+use swarm_types::cluster::version::Version;
 use swarm_types::node::{Node, NodeSpec, NodeState, Role};
-use swarm_types::version::Version;
 
 use super::tests::Cluster;
 use super::{Effect, Input, SessionInput};
 use crate::backup::restore::{Restoring, restore};
+use crate::control;
 use crate::node::dispatcher::CloseReason;
+use crate::node::version;
 use crate::store::Draft;
-use crate::{control, version};
 
 const OLD: Version = Version::PREVIOUS;
 const NEW: Version = Version::CURRENT;

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_types::cluster::version::Version;
 use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::image::name::without_digest;
 use swarm_types::meta::{STACK_LABEL, revision};
@@ -15,7 +16,6 @@ use swarm_types::network::NetworkSpec;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::stack::{Deploy, DeployState, DeployedService, Removal, RemovalKind, RemovedService, Stack};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use super::unrecorded::{self, Pruned};
 use super::{is_in, record_of};

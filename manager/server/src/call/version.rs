@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::version;
+use swarm_manager_core::node::version;
 use swarm_proto::{VERSION_METADATA, stamps};
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 use tonic::Status;
 use tower::Service;
 

@@ -10,14 +10,14 @@ use swarm_identity::server_certificate::ServerCertificate;
 use swarm_identity::token::JoinToken;
 use swarm_manager_core::control::{self, cluster::Joining};
 use swarm_manager_core::domain::certificate;
-use swarm_manager_core::version;
+use swarm_manager_core::node::version;
 use swarm_proto::v1;
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::version::Version;
 use swarm_types::domain::certificate_end;
 use swarm_types::id::{DataId, NodeId, from_digest};
 use swarm_types::node::{Node, Role};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 use tonic::{Request, Response, Status};
 
 use crate::call::peer::Peer;

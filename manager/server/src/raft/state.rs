@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use prost::Message;
+use swarm_manager_core::node::version;
 use swarm_manager_core::store::{Event, Object, Refused, Store, View, records};
-use swarm_manager_core::version;
 use swarm_manager_raft::StateMachine;
 use swarm_manager_raft::node::{Response, RestoreError, SnapshotSource};
 use swarm_proto::{snapshot, v1};
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::version::Version;
 use swarm_types::id::ServiceId;
 use swarm_types::node::Role;
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 use tokio::sync::{broadcast, mpsc};
 
 use crate::codec::{self, SnapshotReader, SnapshotWriter};

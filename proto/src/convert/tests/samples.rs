@@ -506,7 +506,7 @@ pub(super) fn full_node() -> Node {
     node.status.reason = NodeReason::Left;
     node.description.missing_controllers = vec!["pids".into()];
     (node.description.version, node.description.allows_host_access) =
-        (swarm_types::version::Version(1), true);
+        (swarm_types::cluster::version::Version(1), true);
     node.description.is_shutting_down = true;
     node.description.disk_error = "I/O error".into();
     node.description.disk_pressure = "0 MB of 40 MB free".into();

@@ -1,8 +1,8 @@
 //! The cluster version never falls. When it rises, every manager and every worker that is not down runs the new release, and from
 //! then on no older node is ready.
 
+use swarm_manager_core::node::version;
 use swarm_manager_core::store::{Event, Object, View};
-use swarm_manager_core::version;
 use swarm_types::node::{NodeState, Role};
 
 use crate::reach;

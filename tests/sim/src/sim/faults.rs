@@ -7,8 +7,8 @@ use super::Sim;
 use super::clock::START;
 use super::event::What;
 use super::net::Host;
+use swarm_types::cluster::version::Version;
 use swarm_types::node::Role;
-use swarm_types::version::Version;
 use swarm_worker_core::observed::Exit;
 
 const DAY_MS: u64 = 86_400_000;

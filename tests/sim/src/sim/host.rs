@@ -7,6 +7,7 @@ use swarm_manager_core::store::{Draft, Store};
 use swarm_manager_raft::{Change, Core, Member, MemberRole, Members, SnapshotMeta};
 use swarm_types::cluster::Cluster;
 use swarm_types::cluster::ClusterSpec;
+use swarm_types::cluster::version::Version;
 use swarm_types::id::{NodeId, SessionId, TaskId};
 use swarm_types::network::site::{SiteKind, SitePrefix};
 use swarm_types::node::{Availability, ManagerMembership, NetworkDescription, NodeDescription, Role};
@@ -14,7 +15,6 @@ use swarm_types::task::TaskStatus;
 use swarm_types::task::placement::Platform;
 use swarm_types::task::resources::{NANO_CPU, Resources};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use super::Sim;
 use super::clock::{Clock, START};

@@ -5,10 +5,10 @@ use std::time::Duration;
 use swarm_manager_core::allocator::address::free_again;
 use swarm_manager_core::store::View;
 use swarm_types::cluster::ClusterSpec;
+use swarm_types::cluster::version::Version;
 use swarm_types::service::UpdateState;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use super::command::Command;
 use super::containers::Container;

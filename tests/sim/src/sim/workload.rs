@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_manager_core::task::rules::has_succeeded;
 use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::meta::Annotations;
@@ -59,6 +60,12 @@ impl Sim {
             1 => self.add_address(&["node.role==worker"]),
             2..=5 => self.add_address(&[]),
             _ => {}
+        }
+        // Few tasks finish with the secret, and a rotation must leave those alone.
+        if self.view().tasks().any(|task| has_succeeded(task) && !task.spec.container.data.is_empty())
+            && self.dice.below(4) == 0
+        {
+            return self.idea_about_the_secret();
         }
         match self.dice.below(10) {
             0 | 1 => return self.idea_about_a_node(),
@@ -228,6 +235,9 @@ impl Sim {
             1 => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         };
+        if name == "job" && !task.container.data.is_empty() {
+            (task.container.image, task.restart.condition) = ("once:1".into(), RestartCondition::OnFailure);
+        }
         if self.dice.below(3) == 0 {
             let size = self.dice.below(3);
             task.resources.reservations.memory_bytes = (1 + size) << 30;

@@ -2,8 +2,8 @@
 
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, eventually};
+use swarm_types::cluster::version::Version;
 use swarm_types::meta::STACK_LABEL;
-use swarm_types::version::Version;
 
 use super::upgrade::swarmctl;
 use super::{Recorded, no_task_was_touched, stopped_cluster};
@@ -15,7 +15,7 @@ async fn ok(cluster: &Cluster, words: &str) -> String {
 async fn until(cluster: &Cluster, words: &str, expected: &str) {
     eventually(words, async || {
         let shown = swarmctl(cluster, "m1", words).await?;
-        (shown == expected).ok_or(shown)
+        (shown == expected).ok_or(format!("{shown}{}", swarmctl(cluster, "m1", "task ls --no-trunc").await?))
     })
     .await;
 }
@@ -33,6 +33,8 @@ async fn the_last_deploys_keep_their_results_and_can_be_undone() {
         // The version stays, so the migration runs again after the restart.
         cluster.host("w1").executor.set_version(Version::PREVIOUS);
         for host in ["w1", "m1"] {
+            let networks = cluster.host(host).executor.fake_networks();
+            networks.change_status(|status| status.description.encryption = "kernel".into());
             cluster.host_mut(host).start().await;
         }
         cluster.all_ready(2).await;

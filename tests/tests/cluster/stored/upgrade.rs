@@ -7,8 +7,8 @@ use std::time::Duration;
 use swarm_identity::csr::NodeKey;
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, eventually, service, wire};
+use swarm_types::cluster::version::Version;
 use swarm_types::node::Node;
-use swarm_types::version::Version;
 use tonic::Status;
 
 use super::{RELEASES, Recorded, W1, stopped_cluster};
@@ -118,7 +118,7 @@ async fn new_settings_and_protections_wait_for_the_last_node() {
 }
 
 #[tokio::test]
-async fn an_older_node_or_client_is_told_the_step() {
+async fn the_refusal_of_an_older_node_or_client_names_the_step() {
     let mut cluster = Cluster::start(1, 1).await;
     let refusal =
         format!("node w1 runs swarmd {OLD}, but the cluster needs {NEW}: install it with swarmctl upgrade");

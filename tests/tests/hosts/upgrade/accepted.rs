@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use swarm_tests::hosts::{Hosts, until};
-use swarm_types::version::Version;
+use swarm_types::cluster::version::Version;
 
 use super::{Programs, install, stop, with_previous_release};
 

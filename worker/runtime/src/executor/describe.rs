@@ -1,10 +1,10 @@
 //! Describes this machine and its resources.
 
 use swarm_sys::machine::memory;
+use swarm_types::cluster::version::Version;
 use swarm_types::node::NodeDescription;
 use swarm_types::task::placement::Platform;
 use swarm_types::task::resources::{NANO_CPU, Resources};
-use swarm_types::version::Version;
 
 use super::Settings;
 use crate::cgroup::Controllers;

@@ -155,7 +155,7 @@ async fn a_volume_is_filled_whenever_it_is_empty_and_only_then() {
     imported.annotations.name = "imported".into();
     executor.volumes().create(imported).expect("create");
     fs::write(place.path("volumes/imported/_data/mine"), "").expect("write");
-    // As in a volume that 0.3.0 has created.
+    // Stored volumes can have this marker.
     fs::write(place.path("volumes/imported/new"), "").expect("write");
     assert_eq!(output("ls -A /data", Mount { read_only: true, ..plain("imported") }).await, "mine");
 

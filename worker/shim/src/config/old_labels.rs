@@ -36,8 +36,8 @@ pub fn remove(labels: &mut BTreeMap<String, String>) {
 mod tests {
     use super::*;
 
-    /// Reads the file that the daemon of a release has written for a container with `--stop-grace-period 1500ms`; those
-    /// of later ones than 80a0fc7 have a health check too. Only the folders in it are shortened.
+    /// Reads the file that the daemon of a release has written for a container with `--stop-grace-period 1500ms`; all
+    /// but the oldest have a health check too. Only the folders in it are shortened.
     fn written_by(file: &str) -> ContainerConfig {
         let mut config = serde_json::from_str(file).unwrap();
         read(&mut config);

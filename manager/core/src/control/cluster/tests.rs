@@ -138,14 +138,6 @@ fn the_authority_changes_when_all_nodes_trust_the_next_one() {
 }
 
 #[test]
-fn a_node_that_cannot_follow_keeps_the_authority() {
-    let mut draft = founded();
-    let refused = rotate_root(&mut draft, NextRoot::default()).unwrap_err().to_string();
-    assert!(refused.contains("CA rotation: upgrade it first"), "{refused}");
-    assert!(draft.cluster().unwrap().next_root.is_none());
-}
-
-#[test]
 fn a_change_without_the_volume_pool_keeps_it() {
     let mut draft = founded();
     for (given, expected) in

@@ -118,7 +118,7 @@ fn a_service_that_was_stored_without_versions_gets_them() {
     let mut world = World::new();
     world.write(Service { versions: Vec::new(), ..world.web() });
     world.set_image("bob", "image:3");
-    assert_eq!(world.lines(), ["1 0  image:1", "2 3000 bob image:3"]);
+    assert_eq!(world.lines(), ["1 1000  image:1", "2 3000 bob image:3"]);
 }
 
 #[test]

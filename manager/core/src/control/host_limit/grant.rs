@@ -68,7 +68,7 @@ pub(crate) fn remember(cluster: &mut Cluster) {
 /// Denies rights without host access while a manager may ignore that limit.
 pub(crate) fn check_version(view: &View, rights: &Rights) -> Result<(), Denied> {
     match rights.is_kept_from_hosts() {
-        true => crate::version::require(view, "an operator without host access"),
+        true => crate::node::version::require(view, "an operator without host access"),
         false => Ok(()),
     }
 }

@@ -12,6 +12,7 @@
 //! gets no tasks and keeps its current ones, for as long as the cluster's settings allow.
 
 mod awake;
+mod close;
 mod holder;
 mod host;
 mod overload;
@@ -20,6 +21,7 @@ mod silence;
 mod successor;
 mod takeover;
 
+pub use close::{Close, CloseReason};
 pub use host::HostAddrs;
 pub use overload::Overload;
 pub use silence::ManySilent;
@@ -27,11 +29,11 @@ pub use silence::ManySilent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarm_types::cluster::version::Version;
 use swarm_types::defaults;
 use swarm_types::id::{NodeId, SessionId};
 use swarm_types::node::{NetworkDescription, NodeDescription, NodeState};
 use swarm_types::time::Timestamp;
-use swarm_types::version::Version;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
@@ -56,32 +58,6 @@ pub struct Registration {
     pub description: NodeDescription,
     /// Source address of its connection, without a port.
     pub addr: String,
-}
-
-/// A session that the leader closes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Close {
-    /// Node of the session.
-    pub node: NodeId,
-    /// Id of the session.
-    pub session: SessionId,
-    /// Reason for closing it.
-    pub reason: CloseReason,
-}
-
-/// Reason why the leader closes a session.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CloseReason {
-    /// The node has registered again: this session belongs to an old agent.
-    Replaced,
-    /// The node does not belong to the cluster (any more).
-    NodeRemoved,
-    /// The session does not exist: the agent must register again.
-    UnknownSession,
-    /// The node was silent for too long: the agent must register again.
-    Silent,
-    /// The node is below the cluster version.
-    TooOld,
 }
 
 #[derive(Debug, Clone)]
@@ -164,15 +140,15 @@ impl Sessions {
         self.live.iter().map(|(node, live)| (node, live.session))
     }
 
-    /// Registers an agent. Returns false if its node does not belong to the cluster, or is too old for it. An earlier session of the node is
-    /// closed: its agent is another process, or has lost its connection.
+    /// Registers an agent. Returns false if its node does not belong to the cluster, or is too old for it. An earlier session
+    /// of the node is closed: its agent is another process, or has lost its connection.
     pub fn register(&mut self, view: &View, node: NodeId, with: Registration, now: Timestamp) -> bool {
         let session = with.session;
         if view.node(&node).is_none() {
             self.closes.push(Close { node, session, reason: CloseReason::NodeRemoved });
             return false;
         }
-        if with.description.version < crate::version::of(view) {
+        if with.description.version < crate::node::version::of(view) {
             self.closes.push(Close { node, session, reason: CloseReason::TooOld });
             return false;
         }

@@ -14,7 +14,8 @@ use swarm_types::testing::service;
 use super::rollback::{Request, begin, finish, has_stopped, open, stopping};
 use super::*;
 use crate::context::Context;
-use crate::control::apply::{Command, NamedNetworks, apply};
+use crate::control::apply::{Command, NamedNetworks};
+use crate::stack::control::Intent;
 use crate::testbed::{Loops, Testbed};
 use crate::volume;
 use crate::volume::control::{Choice, use_copy};
@@ -67,8 +68,14 @@ fn back(world: &Testbed) -> Command {
 
 /// Applies a command as the leader does. Returns the volumes that got a snapshot, and the number of outdated snapshots.
 fn deploy(world: &mut Testbed, command: Command) -> (Vec<String>, usize) {
+    submit(world, command, None)
+}
+
+fn submit(world: &mut Testbed, command: Command, intent: Option<Intent>) -> (Vec<String>, usize) {
     let mut draft = Draft::new(world.view(), world.now);
-    apply(&mut draft, &[command], &mut Context { now: world.now, ids: &mut world.ids }).unwrap();
+    let request = stack::control::Request { commands: vec![command], intent };
+    stack::control::apply(&mut draft, &request, &mut Context { now: world.now, ids: &mut world.ids })
+        .unwrap();
     let (mut taken, mut outdated) = (BTreeMap::new(), 0);
     for one in deploys(&draft) {
         for volume in &one.volumes {
@@ -157,10 +164,19 @@ fn stacks_without_data_or_settings_are_left_alone() {
 
 #[test]
 fn the_snapshot_from_before_a_failed_step_outlasts_the_next_attempt() {
+    let attempt = |world: &mut Testbed, number| {
+        let intent = Intent {
+            stack: "shop".into(),
+            number,
+            services: vec!["db".into(), "web".into()],
+            ..Intent::default()
+        };
+        submit(world, put(world, with_step(spec("web", "web:2", number))), Some(intent))
+    };
     let mut world = world();
-    release(&mut world, with_step(spec("web", "web:2", 2)));
+    attempt(&mut world, 2);
     end_step(&mut world, TaskState::Failed);
-    assert_eq!(release(&mut world, with_step(spec("web", "web:2", 3))), (vec!["data".to_owned()], 0));
+    assert_eq!(attempt(&mut world, 3), (vec!["data".to_owned()], 0));
 }
 
 #[test]

@@ -122,6 +122,7 @@ pub(super) async fn request(
 ) -> Result<(), Refusal> {
     // Errors of the client contain the address, which is secret.
     let failed = |e: reqwest::Error| swarm_sys::error::chain(&e.without_url());
+    swarm_sys::tls::install_provider();
     let client =
         reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().map_err(failed)?;
     let answer = build(&client).send().await.map_err(failed)?;

@@ -103,7 +103,10 @@ fn invalid_specifications_are_refused_with_the_reason() {
         let refused = read(&text).unwrap_err();
         assert!(refused.contains(why) && !refused.is_empty(), "{text}: {refused}");
     }
-    assert_eq!(parse(b"a: \xff").unwrap_err(), "it is not encoded in UTF-8");
+    assert_eq!(
+        parse(b"a: \xff").unwrap_err(),
+        "line 1: not UTF-8: save the file as UTF-8, or convert it with iconv"
+    );
 }
 
 /// Pieces that replace parts of a valid file.

@@ -271,11 +271,3 @@ async fn tasks_speak_https_with_or_without_a_check() {
         assert!(answer.contains(expected), "{path}: {answer}");
     }
 }
-
-#[test]
-fn an_older_process_reads_rules_that_admit_no_client() {
-    let route = route(",from=10.0.0.0/8", ([127, 0, 0, 1], 1).into(), &[]);
-    let sent = serde_json::to_value(&route).unwrap();
-    assert_eq!(sent["rules"], ",user=closed:{SHA}upgrade-this-node");
-    assert_eq!(serde_json::from_value::<Route>(sent).unwrap(), route);
-}

@@ -6,9 +6,9 @@
 //! Start:   [`plan`], [`require`].
 
 use swarm_types::cluster::Cluster;
+use swarm_types::cluster::version::{self, Version};
 use swarm_types::id::NodeId;
 use swarm_types::node::{Node, NodeDescription};
-use swarm_types::version::{self, Version};
 
 use crate::control::Denied;
 use crate::plan::Plan;
