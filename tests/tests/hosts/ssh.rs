@@ -12,6 +12,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_tests::hosts::{Hosts, Said, run, until, words};
 
+use crate::upgrade::with_previous_release;
+
 const HOST: &str = include_str!("ssh/host.sh");
 const NAMES: [&str; 3] = ["m1", "m2", "w1"];
 const LIMIT: Duration = Duration::from_secs(120);
@@ -37,6 +39,7 @@ fn machines_are_upgraded() {
     machines.form();
     machines.ok("node promote w1");
     an_upgrade_replaces_the_programs(&machines);
+    with_previous_release(|programs| a_refused_worker_goes_first(&machines, &programs.old()));
     machines.hosts.end();
 }
 
@@ -195,6 +198,27 @@ fn an_upgrade_replaces_the_programs(machines: &Machines) {
     server.kill().unwrap();
     server.wait().unwrap();
     assert_eq!(again.err.matches("already has these binaries").count(), 3, "{again}");
+}
+
+/// It is never ready, so an upgrade that waited for it would be stuck.
+fn a_refused_worker_goes_first(machines: &Machines, previous: &Path) {
+    machines.ok("node demote w1");
+    until("w1 is a worker", || {
+        !machines.on("w1", "cat /var/lib/swarm/node.json").out.contains("requires_newer")
+    });
+    let mut copy = Command::new("cp");
+    copy.arg("--remove-destination")
+        .args(["swarmd", "swarmd-shim", "swarmctl"].map(|name| previous.join(name)));
+    local(copy.arg(machines.file("w1/local/bin")));
+    let restarted = machines.on("w1", "systemctl restart swarmd");
+    assert_eq!(restarted.code, 0, "{restarted}");
+    until("w1 is refused", || machines.ctl("node ls").err.contains("but the cluster needs"));
+
+    let line = format!("upgrade {}", machines.file("release").display());
+    let plan = machines.ok(&format!("{line} --dry-run --format {{{{.Node}}}}")).out;
+    assert!(plan.starts_with("w1\n"), "{plan}");
+    machines.ok(&line);
+    assert_eq!(machines.ok("node ls --format {{.Status}}").out, "Ready\n".repeat(3));
 }
 
 /// The package had two programs. The former ones are one program by two names.

@@ -33,7 +33,7 @@ const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 /// Starts the daemon that belongs to the host on which it runs.
 const OWN_DAEMON: &str = "#!/bin/sh\nexec \"${0%/*}/$(cat /proc/sys/kernel/hostname)/swarmd\" \"$@\"\n";
 
-fn with_previous_release(test: fn(Programs)) {
+pub(crate) fn with_previous_release(test: impl FnOnce(Programs)) {
     match std::env::var_os(PREVIOUS).filter(|dir| !dir.is_empty()) {
         Some(dir) => test(Programs::unpack(Path::new(&dir))),
         None => swarm_sys::testing::skip_missing(&format!(
@@ -122,7 +122,7 @@ fn the_release_cannot_return(h: &mut Hosts, programs: &Programs) {
 }
 
 /// Programs of the release, the current ones, and those that each host uses.
-struct Programs {
+pub(crate) struct Programs {
     folder: TempDir,
     new: PathBuf,
 }
@@ -135,7 +135,7 @@ impl Programs {
         programs
     }
 
-    fn old(&self) -> PathBuf {
+    pub(crate) fn old(&self) -> PathBuf {
         self.folder.path().join("old")
     }
 
