@@ -30,8 +30,8 @@ use node::Target;
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Advice for a user who wants the former release again.
-const WAY_BACK: &str = "to return to an earlier release, install it on all nodes, and restore a backup from before the \
-                        upgrade with `swarmctl init --restore`; see docs/upgrading.md";
+const WAY_BACK: &str = "to return to an earlier release, restore a backup from before the upgrade with \
+                        `swarmctl init --restore`; docs/upgrading.md has the steps";
 
 #[derive(Debug, clap::Args)]
 #[command(
