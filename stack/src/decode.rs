@@ -7,7 +7,7 @@ use crate::message::{Position, Report};
 /// Maximum size of a file in bytes. A stack needs a few thousand.
 pub const LARGEST_FILE: usize = 4 << 20;
 
-/// Returns the text of a file with Unix line ends. Reports an error if it is no text.
+/// Returns the text of a file with Unix line ends. Reports an error if it is not text.
 pub(crate) fn decode(bytes: &[u8], at: Position, report: &mut Report) -> Option<String> {
     if bytes.len() > LARGEST_FILE {
         report

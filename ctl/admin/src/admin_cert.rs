@@ -176,7 +176,7 @@ async fn confirm(names: Vec<String>, globals: &Globals) -> Outcome {
     Ok(())
 }
 
-/// Returns a warning if no certificate with this name is listed, as after a typo. It is no error: a certificate that was issued
+/// Returns a warning if no certificate with this name is listed, as after a typo. It is not an error: a certificate that was issued
 /// before the cluster had the list is listed only after its next use.
 fn unlisted(name: &str, answer: &GetClusterResponse) -> Option<String> {
     let cluster = answer.cluster.as_ref()?;

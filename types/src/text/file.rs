@@ -2,7 +2,7 @@
 
 use encoding_rs::UTF_8;
 
-/// Reason why a file is no text.
+/// Reason why a file is not text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// Some bytes are no character.
@@ -13,7 +13,7 @@ pub enum Problem {
     Nul,
 }
 
-/// The first place at which a file is no text.
+/// The first place at which a file is not text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct NotText {

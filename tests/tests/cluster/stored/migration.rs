@@ -1,4 +1,4 @@
-//! Stacks that were deployed without a record get one, and go on where they were.
+//! Stacks that were deployed without a record get one, and continue where they were.
 
 use swarm_proto::v1;
 use swarm_tests::harness::{Cluster, eventually};
