@@ -87,18 +87,30 @@ remove_networks() {
     remove_accept_rules
 }
 
-# Removes all data of the node.
+# Removes the state of the node. Volumes and backups belong to the user, and stay.
 purge() {
     # Not from a chroot or while an image is built: there the control groups and networks are those of the host.
     if [ -d /run/systemd/system ]; then end_containers; fi
-    for folder in /run/swarmd /var/lib/swarm; do
-        if [ -r /proc/self/mountinfo ]; then
-            awk -v folder="$folder/" 'index($5, folder) == 1 { print $5 }' /proc/self/mountinfo | sort -r \
-                | while read -r mounted; do umount -l "$mounted" 2>/dev/null || true; done
-        fi
-        # A disk that is mounted there stays, and is empty.
-        rm -rf --one-file-system "$folder" || [ -z "$(ls -A "$folder")" ]
-    done
+    state=/var/lib/swarm
+    if [ -r /proc/self/mountinfo ]; then
+        # A disk that the user has mounted for volumes or backups stays mounted.
+        awk -v state="$state/" '(index($5, "/run/swarmd/") == 1 || index($5, state) == 1) &&
+            $5 != state "volumes" && $5 != state "backups" { print $5 }' /proc/self/mountinfo | sort -r \
+            | while read -r mounted; do umount -l "$mounted" 2>/dev/null || true; done
+    fi
+    rm -rf --one-file-system /run/swarmd
+    if [ -d $state ]; then
+        # The pool is left out too: if it is still mounted, it has the files of volumes.
+        find $state/ -mindepth 1 -maxdepth 1 ! -name volumes ! -name pool ! -name pool.img ! -name backups \
+            -exec rm -rf --one-file-system {} +
+        rm -f $state/volumes/.reserve.tmp
+        rmdir $state/volumes $state/pool $state/backups 2>/dev/null || true
+        for kept in $state/volumes $state/pool.img $state/backups; do
+            [ ! -e "$kept" ] || echo "Keeping $kept: delete it if you no longer need its data"
+        done
+        # It also stays if it is the mount point of a disk.
+        rmdir $state 2>/dev/null || true
+    fi
     if [ -d /run/systemd/system ]; then remove_networks; fi
     rm -rf /etc/systemd/system/swarmd.service.d
 }

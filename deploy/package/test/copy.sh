@@ -52,6 +52,9 @@ report() {
 /etc/systemd/system/swarmd.service.d/docker-socket.conf setting of install.sh
 /etc/default/swarmd settings
 /var/lib/swarm/data data
+/var/lib/swarm/volumes/db/_data/rows volume
+/var/lib/swarm/pool.img pool
+/var/lib/swarm/backups/last backup
 TEXT
     for path in /usr/local/bin /usr/bin; do
         if [ -e "$path/swarmctl" ]; then echo "  $("$path/swarmctl")"; fi
@@ -100,9 +103,11 @@ rm -r "$unit"
 umount /proc
 # Data on a disk of its own: it stays mounted.
 mount -t tmpfs tmpfs /var/lib/swarm
-touch /var/lib/swarm/data
+mkdir -p /var/lib/swarm/volumes/db/_data /var/lib/swarm/backups
+(cd /var/lib/swarm && touch data volumes/db/_data/rows pool.img backups/last)
 package -P swarmd
 report "purged"
+grep Keeping /log
 umount /var/lib/swarm
 rm -r /var/lib/swarm
 rm -r /run/systemd

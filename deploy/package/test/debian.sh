@@ -104,8 +104,12 @@ until_ok swarmctl service ps web
 [ "$(container)" = "$before" ] || fail "the container was replaced"
 
 step purge
+swarmctl run --rm -v kept:/data web /busybox touch /data/rows
 quiet apt-get purge -y swarmd
 ! container || fail "the container runs"
+[ -e /var/lib/swarm/volumes/kept/_data/rows ] || fail "the volume is gone"
+rm -rf /var/lib/swarm/volumes /var/lib/swarm/backups
+rmdir /var/lib/swarm || fail "more than volumes and backups is left"
 for path in /var/lib/swarm /run/swarmd /etc/default/swarmd /sys/fs/cgroup/swarmd /sys/fs/cgroup/*/swarmd; do
     [ ! -e "$path" ] || fail "$path is left"
 done

@@ -50,6 +50,12 @@ removed: stop
   data
   process of a container
 purged:
+  volume
+  pool
+  backup
+Keeping /var/lib/swarm/volumes: delete it if you no longer need its data
+Keeping /var/lib/swarm/pool.img: delete it if you no longer need its data
+Keeping /var/lib/swarm/backups: delete it if you no longer need its data
 installed without systemd:
   program of the package
   unit of the package
