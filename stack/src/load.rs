@@ -11,6 +11,7 @@ mod unset;
 mod upload;
 mod written;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check;
@@ -23,7 +24,7 @@ use crate::node::Node;
 use crate::resolve;
 use crate::value::path::{folder_of, join};
 use crate::value::{Context, Value};
-use crate::variable::Variable;
+use crate::variable::{Lookups, Variable};
 use file::File;
 pub use isolated::Isolated;
 use scope::Scope;
@@ -106,6 +107,7 @@ pub struct Loaded {
     pub(crate) names: Vec<String>,
     /// Variables that contain the content of secrets and configs.
     pub(crate) contents: BTreeMap<String, String>,
+    pub(crate) lookups: Lookups,
 }
 
 impl Loaded {
@@ -133,6 +135,7 @@ pub fn variables_in(path: &str, source: &dyn Source) -> std::io::Result<BTreeMap
 pub fn load(choice: &Choice, source: &dyn Source) -> Loaded {
     let mut loader = Loader::new(choice, source);
     let project = loader.project(choice);
+    let lookups = loader.take_lookups();
     loader.warn_of_unset();
     let name = loader.variable(0, PROJECT_NAME).unwrap_or_default();
     let Loader { report, names, contents, left_out, scopes, used_variables, .. } = loader;
@@ -146,6 +149,7 @@ pub fn load(choice: &Choice, source: &dyn Source) -> Loaded {
         used_variables,
         names,
         contents,
+        lookups,
     }
 }
 
@@ -181,6 +185,7 @@ struct Loader<'a> {
     /// See [`Loaded::left_out`].
     left_out: BTreeSet<String>,
     unset: Unset,
+    lookups: RefCell<Lookups>,
     /// See [`Loaded::used_variables`].
     used_variables: BTreeMap<String, Variable>,
     /// True if texts with variables are not converted to long forms.
@@ -204,6 +209,7 @@ impl<'a> Loader<'a> {
             unresolved: choice.unresolved,
             left_out: BTreeSet::new(),
             unset: Unset::default(),
+            lookups: RefCell::default(),
             used_variables: BTreeMap::new(),
             keeps_texts: false,
         }

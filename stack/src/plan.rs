@@ -3,10 +3,11 @@
 //! [`plan`] compares the specs of a stack with the state of the cluster. `compare` converts a service's new spec to the
 //! form in which managers store it, `equivalent` ignores differences without a meaning,
 //! `fields` lists the differences of two specs with the key names of stack files,
-//! `prune` selects what is removed, `refusal` finds changes that cannot be made, and `rollback` undoes a deploy.
+//! `declared` has what the record keeps of the files, `prune` selects what is removed, `refusal` finds changes that cannot be made, and `rollback` undoes a deploy.
 
 mod collector;
 mod compare;
+mod declared;
 mod equivalent;
 mod external;
 pub(crate) mod fields;
@@ -23,7 +24,7 @@ use swarm_types::data::{DataKind, DataObject, DataSpec};
 use swarm_types::meta::Labels;
 use swarm_types::network::{Network, NetworkSpec};
 use swarm_types::service::Service;
-use swarm_types::stack::Stack;
+use swarm_types::stack::{Declarations, Stack};
 use swarm_types::volume::{Volume, VolumeSpec};
 
 use crate::specs::{NAMESPACE_LABEL, StackService, StackSpec};
@@ -72,6 +73,17 @@ pub struct Plan {
     pub is_new_deploy: bool,
     /// Number of the deploy.
     pub number: u64,
+    /// What the record of the stack is to keep of the files.
+    pub declared: Declarations,
+    /// True if the record has something else.
+    pub changes_record: bool,
+}
+
+impl Plan {
+    /// False if the managers need not be called.
+    pub fn has_effect(&self) -> bool {
+        !self.steps.is_empty() || self.is_new_deploy || self.changes_record
+    }
 }
 
 /// A change of the cluster.
@@ -167,6 +179,8 @@ pub fn plan(stack: &StackSpec, cluster: &Cluster, prune: bool) -> Result<Plan, V
         return Err(refusals);
     }
     let mut plan = Plan { notes: external::new_volumes(&stack.external, cluster), ..Plan::default() };
+    plan.declared = declared::of(stack, cluster);
+    plan.changes_record = cluster.record.as_ref().is_some_and(|record| record.declared != plan.declared);
     for spec in &stack.networks {
         match cluster.network_named(&spec.annotations.name) {
             None => plan.steps.push(Step::CreateNetwork(spec.clone())),

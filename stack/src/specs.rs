@@ -28,6 +28,7 @@ use crate::load::{Loaded, Source};
 use crate::message::{Message, Position, Report};
 use crate::model::{Condition, Project, PullPolicy};
 use crate::value::Context;
+use crate::variable::Lookups;
 
 pub(crate) use network::{DEFAULT as DEFAULT_NETWORK, MTU as MTU_OPTION};
 pub use swarm_types::meta::STACK_LABEL as NAMESPACE_LABEL;
@@ -55,6 +56,8 @@ pub struct StackSpec {
     pub external: BTreeSet<External>,
     /// Names of the external networks that no service uses. They need not exist.
     pub unused_networks: BTreeSet<String>,
+    /// Variables that the files have looked up.
+    pub variables: Lookups,
 }
 
 /// A service of a stack.
@@ -100,7 +103,8 @@ pub fn specs(loaded: &Loaded, name: &str, source: &dyn Source) -> Specs {
         if let Err(problem) = valid_name(name) {
             context.error(Position::default(), problem);
         }
-        Scope::new(name, project, &loaded.contents, source).stack(&mut context)
+        let stack = Scope::new(name, project, &loaded.contents, source).stack(&mut context);
+        StackSpec { variables: loaded.lookups.clone(), ..stack }
     });
     Specs {
         stack: stack.filter(|_| report.errors.is_empty()),

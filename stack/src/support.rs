@@ -38,6 +38,7 @@ fn row(out: &mut String, path: &str, key: &Key) {
         Support::Used("") => "supported".to_owned(),
         Support::Used(remark) => format!("supported: {remark}"),
         Support::Ignored(instead) | Support::Unneeded(instead) => format!("**no effect**: {instead}"),
+        Support::Refused(instead) => format!("**refused**: {instead}"),
     };
     *out += &format!("| `{path}{}` | {effect} |\n", key.name);
 }

@@ -69,6 +69,8 @@ pub(crate) enum Support {
     Ignored(&'static str),
     /// Same as `Ignored`, and the containers run as they would with the key.
     Unneeded(&'static str),
+    /// A service with the key is not deployed, because it would lack data. The text names an alternative.
+    Refused(&'static str),
 }
 
 impl Key {

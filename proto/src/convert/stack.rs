@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use swarm_types::data::DataKind;
 use swarm_types::stack::writer::EarlierWriter;
 use swarm_types::stack::{
-    Deploy, DeployState, DeployedService, Removal, RemovalKind, RemovedService, ReturnPoint, Stack,
+    Declarations, Deploy, DeployState, DeployedService, Removal, RemovalKind, RemovedService, ReturnPoint,
+    Stack,
 };
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::DeploySnapshot;
@@ -38,6 +39,7 @@ impl From<&Stack> for v1::Stack {
             name: s.name.clone(),
             deploys: s.deploys.iter().map(Into::into).collect(),
             return_point: s.return_point.as_ref().map(Into::into),
+            declared: (s.declared != Declarations::default()).then(|| (&s.declared).into()),
         }
     }
 }
@@ -51,7 +53,34 @@ impl TryFrom<v1::Stack> for Stack {
             name: s.name,
             deploys: all(s.deploys)?,
             return_point: s.return_point.map(ReturnPoint::try_from).transpose()?,
+            declared: s.declared.unwrap_or_default().into(),
         })
+    }
+}
+
+impl From<&Declarations> for v1::StackDeclarations {
+    fn from(d: &Declarations) -> Self {
+        let names = |wanted| {
+            d.external_data.iter().filter(|(kind, _)| *kind == wanted).map(|(_, name)| name.clone()).collect()
+        };
+        v1::StackDeclarations {
+            variables: d.variables.iter().cloned().collect(),
+            external_networks: d.external_networks.iter().cloned().collect(),
+            external_secrets: names(DataKind::Secret),
+            external_configs: names(DataKind::Config),
+        }
+    }
+}
+
+impl From<v1::StackDeclarations> for Declarations {
+    fn from(d: v1::StackDeclarations) -> Self {
+        let secrets = d.external_secrets.into_iter().map(|name| (DataKind::Secret, name));
+        let configs = d.external_configs.into_iter().map(|name| (DataKind::Config, name));
+        Declarations {
+            variables: d.variables.into_iter().collect(),
+            external_networks: d.external_networks.into_iter().collect(),
+            external_data: secrets.chain(configs).collect(),
+        }
     }
 }
 

@@ -3821,6 +3821,23 @@ pub struct Stack {
     /// Absent after the deploy that created the stack.
     #[prost(message, optional, tag = "5")]
     pub return_point: ::core::option::Option<ReturnPoint>,
+    /// Absent if no deploy has sent any.
+    #[prost(message, optional, tag = "1650")]
+    pub declared: ::core::option::Option<StackDeclarations>,
+}
+/// Facts about the files of a stack that later commands need.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StackDeclarations {
+    /// Names of the variables that had a value when a deploy last used them.
+    #[prost(string, repeated, tag = "1")]
+    pub variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Objects that the files declare as `external`. They are not removed with the stack.
+    #[prost(string, repeated, tag = "2")]
+    pub external_networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub external_secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub external_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One deploy of a stack.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7375,6 +7392,9 @@ pub struct StackIntent {
     /// For DEPLOY, the names of all services in the files.
     #[prost(string, repeated, tag = "4")]
     pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For DEPLOY. If absent, the stack keeps its declarations.
+    #[prost(message, optional, tag = "1650")]
+    pub declared: ::core::option::Option<StackDeclarations>,
 }
 /// Nested message and enum types in `StackIntent`.
 pub mod stack_intent {

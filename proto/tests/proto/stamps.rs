@@ -15,6 +15,12 @@ use swarm_types::cluster::version::Version;
 const UNSTAMPED: &[&str] = &[
     // It ends a suspension by a restore, whose cluster has no older manager but may have older workers.
     "UpdateClusterRequest.confirm_admins",
+    // Each deploy has them. An older leader drops them, and a later deploy sends them again.
+    "StackIntent.declared",
+    "StackDeclarations.variables",
+    "StackDeclarations.external_networks",
+    "StackDeclarations.external_secrets",
+    "StackDeclarations.external_configs",
 ];
 
 /// A method, field or enum value.

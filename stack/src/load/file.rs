@@ -172,7 +172,8 @@ impl Loader<'_> {
         let mut variables = Variables::new(&lookup);
         variables.used = used;
         variables.put(node, &mut context);
-        let Variables { unset, used, .. } = variables;
+        let Variables { unset, used, missing, .. } = variables;
+        self.unset.missing.extend(missing);
         self.used_variables = used;
         self.report = report;
         for (name, (at, subject)) in unset {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::unset::Missing;
 use crate::interpolate::{Expanded, Lookup, Origin, expand, has_single_dollar};
 use crate::message::Position;
 use crate::node::{Kind, Node};
 use crate::value::Context;
-use crate::variable::{self, Variable};
+use crate::variable::{self, CriticalPart, Variable};
 
 /// Maximum number of bytes that variables may add to a file.
 const MOST_ADDED: usize = 64 << 20;
@@ -18,11 +19,13 @@ pub(super) struct Variables<'a> {
     /// Variables that are not set, with the position of the first text and the subject of a message about it.
     pub(super) unset: BTreeMap<String, (Position, String)>,
     pub(super) used: BTreeMap<String, Variable>,
+    /// Variables that are not set, with each position, also those in texts that stay as they are.
+    pub(super) missing: Vec<Missing>,
 }
 
 impl<'a> Variables<'a> {
     pub(super) fn new(lookup: Lookup<'a>) -> Self {
-        Variables { lookup, added: 0, unset: BTreeMap::new(), used: BTreeMap::new() }
+        Variables { lookup, added: 0, unset: BTreeMap::new(), used: BTreeMap::new(), missing: Vec::new() }
     }
 
     pub(super) fn put(&mut self, node: &mut Node, context: &mut Context<'_>) {
@@ -62,13 +65,21 @@ impl<'a> Variables<'a> {
 
     /// Returns the value of a text; none if it stays as it is.
     fn expand(
-        &self,
+        &mut self,
         text: &str,
         at: Position,
         context: &mut Context<'_>,
     ) -> Result<Option<Expanded>, Vec<String>> {
         let origin = if context.is_local { Origin::Local } else { Origin::Stack };
         let expansion = expand(text, self.lookup, origin);
+        if let Some(Expanded { unset, .. }) = expansion.as_ref().ok().filter(|all| !all.unset.is_empty()) {
+            let critical = CriticalPart::of(&context.path, text)
+                .and_then(|(part, text)| Some((part, expand(text, self.lookup, origin).ok()?.unset)));
+            for name in unset {
+                let part = critical.as_ref().filter(|(_, unset)| unset.contains(name)).map(|(part, _)| *part);
+                self.missing.push(Missing { name: name.clone(), at, part });
+            }
+        }
         if context.path.iter().any(|key| key.starts_with("x-")) {
             return Ok(expansion.ok().filter(|expanded| expanded.unset.is_empty()));
         }

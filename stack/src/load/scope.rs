@@ -39,10 +39,14 @@ impl Scope {
 impl Loader<'_> {
     pub(super) fn variable(&self, scope: usize, name: &str) -> Option<String> {
         let own = || self.scopes.get(scope)?.0.get(name).cloned();
-        match name {
-            PROJECT_NAME => own().or_else(|| self.source.variable(name)),
-            _ => self.source.variable(name).or_else(own),
+        if name == PROJECT_NAME {
+            return own().or_else(|| self.source.variable(name));
         }
+        let value = self.source.variable(name).or_else(own)?;
+        let mut lookups = self.lookups.borrow_mut();
+        let names = if value.is_empty() { &mut lookups.empty } else { &mut lookups.set };
+        names.insert(name.to_owned());
+        Some(value)
     }
 
     /// Creates the scope of a project in a directory, and returns its index. `files` replace its `.env`.

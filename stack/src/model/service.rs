@@ -217,7 +217,7 @@ object! {
         /// Mounts.
         volumes: Vec<Mount> = Used("");
         /// Services or containers whose mounts are copied.
-        volumes_from: Vec<String> = Ignored("mount the same volume in both services");
+        volumes_from: Vec<String> = crate::value::Support::Refused("mount the same volume in both services");
         /// Working directory.
         working_dir: Option<String> = Used("");
     }

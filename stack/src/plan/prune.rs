@@ -5,11 +5,11 @@ use std::fmt;
 
 use swarm_types::data::DataKind;
 use swarm_types::service::{Service, ServiceSpec, UpdateState};
-use swarm_types::stack::{RemovalKind, Stack};
+use swarm_types::stack::{Declarations, RemovalKind, Stack};
 
 use super::rollback::return_point;
 use super::{Cluster, Plan, Step, is_of};
-use crate::specs::{External, StackSpec};
+use crate::specs::StackSpec;
 
 /// An object without which a service cannot have a spec.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,10 +83,11 @@ pub(super) fn takes_back_removal(stack: &StackSpec, cluster: &Cluster) -> bool {
     })
 }
 
-/// Returns the steps that remove a stack, except for its volumes.
+/// Returns the steps that remove a stack, except for its volumes and what its last deploy declared external.
 pub fn removal(stack: &str, cluster: &Cluster) -> Vec<Step> {
     let nothing = StackSpec { name: stack.to_owned(), ..StackSpec::default() };
-    [services(&nothing, cluster), other_leftovers(&nothing, cluster)].concat()
+    let declared = cluster.record.as_ref().map(|record| record.declared.clone()).unwrap_or_default();
+    [services(&nothing, cluster), other_leftovers(&nothing, &declared, cluster)].concat()
 }
 
 /// Returns the removals of services.
@@ -96,13 +97,14 @@ pub(super) fn services(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
 
 /// Returns the removals of secrets, configs and networks. External objects stay even if they have the stack's label, which a
 /// user who is limited to it must give them.
-fn other_leftovers(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
+fn other_leftovers(stack: &StackSpec, declared: &Declarations, cluster: &Cluster) -> Vec<Step> {
     let mut steps = Vec::new();
     for old in cluster.data.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
         let name = &old.spec.annotations.name;
-        let is_external = stack.external.iter().any(|external| {
-            matches!(external, External::Data(kind, declared) if *kind == old.kind && declared.eq_ignore_ascii_case(name))
-        });
+        let is_external = declared
+            .external_data
+            .iter()
+            .any(|(kind, own)| *kind == old.kind && own.eq_ignore_ascii_case(name));
         if !is_external
             && !stack.data.iter().any(|(kind, new)| *kind == old.kind && new.annotations.name == *name)
         {
@@ -111,10 +113,8 @@ fn other_leftovers(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
     }
     for old in cluster.networks.iter().filter(|old| is_of(&old.spec.annotations.labels, &stack.name)) {
         let name = &old.spec.annotations.name;
-        let is_external = [name.clone(), old.id.to_string()].into_iter().any(|reference| {
-            stack.unused_networks.contains(&reference)
-                || stack.external.contains(&External::Network(reference))
-        });
+        let is_external =
+            [name.as_str(), old.id.as_str()].iter().any(|own| declared.external_networks.contains(*own));
         if !is_external && !stack.networks.iter().any(|new| new.annotations.name == *name) {
             steps.push(Step::RemoveNetwork(name.clone()));
         }
@@ -124,7 +124,7 @@ fn other_leftovers(stack: &StackSpec, cluster: &Cluster) -> Vec<Step> {
 
 /// Adds those removals to a plan that has the steps of the services.
 pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
-    plan.steps.extend(other_leftovers(stack, cluster));
+    plan.steps.extend(other_leftovers(stack, &plan.declared, cluster));
     let specs = cluster.services_of(&stack.name).flat_map(|service| rollback_specs(service, plan));
     let good = return_point(&stack.name, cluster, plan.number);
     let undone = cluster.services_of(&stack.name).filter(|service| service.spec.revision() > good);

@@ -1,13 +1,14 @@
-//! Changes that a deploy cannot make. The managers would refuse them too, but cannot say what to do with the files.
+//! Changes that a deploy does not make, and for which the remedy is in its files, which the managers do not see.
 
 use swarm_types::service::ServiceSpec;
 
-use super::{Cluster, Plan, Step, prune};
+use super::{Cluster, Plan, Step, declared, prune};
 use crate::specs::StackSpec;
 
 /// Returns the reasons why a plan cannot be applied, each with its remedy.
 pub fn refusals(stack: &StackSpec, cluster: &Cluster, plan: &Plan) -> Vec<String> {
-    let mut all: Vec<String> = plan.steps.iter().filter_map(other_mode).collect();
+    let mut all = declared::missing_variables(stack, cluster);
+    all.extend(plan.steps.iter().filter_map(other_mode));
     if plan.steps.iter().any(|step| matches!(step, Step::RemoveService(_))) {
         return all;
     }

@@ -15,6 +15,11 @@ const KEY: &str = Extension::Follow.name();
 
 impl Scope<'_> {
     pub(super) fn mounts(&self, service: &Service, context: &mut Context<'_>) -> Vec<Mount> {
+        if !service.volumes_from.is_empty() {
+            let text = "`volumes_from` is not supported in a cluster, where the service would start without that data: mount \
+                        the same volume in both services";
+            context.error(service.at, text);
+        }
         let mut mounts: Vec<Mount> =
             service.volumes.iter().filter_map(|mount| self.mount(mount, context)).collect();
         mounts.extend(service.tmpfs.iter().filter_map(|text| memory(text, service, context)));

@@ -1,6 +1,7 @@
 //! Tests with whole stacks, whose files are in memory.
 
 mod broken;
+mod declared;
 mod export;
 mod isolated;
 mod page;

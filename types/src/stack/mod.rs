@@ -5,7 +5,7 @@
 pub mod unrecorded;
 pub mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::DataKind;
 use crate::hash::fnv;
@@ -32,6 +32,19 @@ pub struct Stack {
     pub deploys: Vec<Deploy>,
     /// State to which a rollback returns; none after the deploy that has created the stack.
     pub return_point: Option<ReturnPoint>,
+    /// What the files of its last deploy had besides their specs.
+    pub declared: Declarations,
+}
+
+/// Facts about the files of a stack that later commands need.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Declarations {
+    /// Names of the variables that had a value when a deploy last used them.
+    pub variables: BTreeSet<String>,
+    /// Names or ids of the networks that are `external`.
+    pub external_networks: BTreeSet<String>,
+    /// Names of the secrets and configs that are `external`.
+    pub external_data: BTreeSet<(DataKind, String)>,
 }
 
 impl Stack {

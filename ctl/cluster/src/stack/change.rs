@@ -31,7 +31,7 @@ pub(super) fn request(
 }
 
 pub(super) fn intent(stack: &str, action: Action, number: u64) -> StackIntent {
-    StackIntent { stack: stack.to_owned(), action: action.into(), number, services: Vec::new() }
+    StackIntent { stack: stack.to_owned(), action: action.into(), number, ..StackIntent::default() }
 }
 
 pub(super) fn wire(step: &Step) -> Change {

@@ -35,7 +35,7 @@ impl Prepared {
     /// Returns the transaction; none if the deploy changes nothing.
     pub(super) fn request(&self) -> Option<ApplyRequest> {
         let request = change::request(self.plan.steps.iter().map(change::wire), Some(self.intent.clone()));
-        (!self.plan.steps.is_empty() || self.plan.is_new_deploy).then_some(request)
+        self.plan.has_effect().then_some(request)
     }
 }
 
@@ -64,7 +64,9 @@ pub(super) async fn prepare(
     }
     let refusals = refusals(&stack, &cluster, &plan);
     let services = stack.services.iter().map(|service| service.spec.annotations.name.clone()).collect();
-    let intent = StackIntent { services, ..change::intent(&stack.name, Action::Deploy, plan.number) };
+    let declared = Some((&plan.declared).into());
+    let intent =
+        StackIntent { services, declared, ..change::intent(&stack.name, Action::Deploy, plan.number) };
     let is_unchanged = |service: &Service| plan.unchanged.contains(&service.spec.annotations.name);
     let unchanged = cluster.services.into_iter().filter(is_unchanged).collect();
     Ok(Prepared { plan, unchanged, settled, intent, warnings, refusals })

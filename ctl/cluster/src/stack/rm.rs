@@ -13,9 +13,11 @@ use crate::dry_run;
 use crate::progress::WaitFlags;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Volumes and their data are kept: `swarmctl volume rm` removes them.\n\
+#[command(
+    after_help = "Volumes and their data are kept: `swarmctl volume rm` removes them. So is what the last deploy declared external.\n\
              \n\
-             Example: swarmctl stack rm shop")]
+             Example: swarmctl stack rm shop"
+)]
 pub struct Args {
     #[command(flatten)]
     wait: WaitFlags,
@@ -61,7 +63,7 @@ struct Removals {
 
 /// Prints a note if there is nothing to remove.
 async fn removals(name: &str, client: &Client) -> Outcome<Removals> {
-    let cluster = cluster::read(client).await?;
+    let cluster = cluster::read_stack(name, client).await?;
     let steps = plan::removal(name, &cluster);
     if steps.is_empty() {
         output::note(&format!("Nothing found in stack: {name}"));

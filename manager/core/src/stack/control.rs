@@ -5,7 +5,7 @@
 //! Never:   waits for a result: [`super::finish`] does.
 //! Start:   [`apply()`].
 
-use swarm_types::stack::{DeployState, RemovedService, Stack};
+use swarm_types::stack::{Declarations, DeployState, RemovedService, Stack};
 
 use super::{last_deploy, record, record_of, removal, services_of, staging, writer};
 use crate::context::Context;
@@ -31,6 +31,8 @@ pub struct Intent {
     pub number: u64,
     /// Names of all services in the files of a deploy.
     pub services: Vec<String>,
+    /// What the files of a deploy have besides their specs; none: the record stays as it is.
+    pub declared: Option<Declarations>,
 }
 
 /// Command of the user.
@@ -94,6 +96,7 @@ fn deploy(
     }
     let before = View::clone(draft);
     let mut stack = record::begin(&before, intent, commands, draft.now());
+    stack.declared = intent.declared.clone().unwrap_or(stack.declared);
     let is_open = stack.open_deploy().is_some();
     let mut staged = match is_open {
         true => staging::in_stages(draft, commands, &intent.stack, ctx)?,

@@ -27,5 +27,6 @@ pub(super) fn intent(wire: v1::StackIntent) -> Result<Intent, Status> {
     if wire.stack.is_empty() {
         return Err(Status::invalid_argument("intent.stack: missing"));
     }
-    Ok(Intent { stack: wire.stack, action, number: wire.number, services: wire.services })
+    let declared = wire.declared.map(Into::into);
+    Ok(Intent { stack: wire.stack, action, number: wire.number, services: wire.services, declared })
 }
