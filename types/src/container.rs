@@ -126,15 +126,9 @@ impl ContainerSpec {
         }
         spec
     }
-    /// Returns the rule for nodes of the volume that a mount names, if this container has the same volume at the same
-    /// path.
+    /// Returns the rule for nodes of a mount's source, if this container has the same source at the same path.
     pub fn follow_of(&self, mount: &Mount) -> Option<Follow> {
-        let mut same =
-            self.mounts.iter().filter(|own| own.source == mount.source && own.target == mount.target);
-        same.find_map(|own| match &own.kind {
-            MountKind::Volume(volume) => Some(volume.follow),
-            MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
-        })
+        self.mounts.iter().find(|own| own.source == mount.source && own.target == mount.target)?.follow()
     }
     /// True if the container needs host access, which a node grants only if its settings allow it.
     pub fn needs_privileges(&self) -> bool {
@@ -251,7 +245,13 @@ mod tests {
     fn a_container_runs_the_same_whether_or_not_its_folder_would_be_created() {
         let spec = |make_source, source: &str| {
             let (propagation, recursive, writable_below) = (Propagation::default(), true, false);
-            let kind = MountKind::Bind { propagation, recursive, writable_below, make_source };
+            let kind = MountKind::Bind {
+                propagation,
+                recursive,
+                writable_below,
+                make_source,
+                follow: Default::default(),
+            };
             let mount = Mount { kind, source: source.into(), target: "/data".into(), read_only: false };
             ContainerSpec { mounts: vec![mount], ..ContainerSpec::default() }
         };

@@ -47,6 +47,9 @@ pub struct Service {
     pub previous_spec: Option<Box<ServiceSpec>>,
     /// True from a change of the template until that is known to work.
     pub is_unproven: bool,
+    /// True if its slots stay with the directories that they have changed. False until the next release of a service that an
+    /// earlier version has stored.
+    pub follows_changes: bool,
     /// True if the previous spec was taken back before it had worked.
     pub is_previous_unproven: bool,
     /// True if the last update came from a client of Docker's API and changed nothing.

@@ -160,6 +160,9 @@ pub struct Task {
     pub named_resources: Vec<generic::NamedResource>,
     /// The cluster's default log driver when the task got its node, if its spec names none. Written by the scheduler.
     pub default_log: Option<Arc<crate::container::LogDriver>>,
+    /// Sources of its bind mounts that had files on its node, each with their
+    /// [file system](crate::volume::directory::PathReport::file_system). Written by the scheduler.
+    pub filled_directories: BTreeMap<String, u64>,
 }
 
 /// Reported status of a task.
@@ -232,8 +235,10 @@ pub struct ContainerStatus {
     pub exposed: Vec<u16>,
     /// Ports on which the program has listened; none: the task has no network, or its node does not report them.
     pub listening: Option<Box<Listening>>,
-    /// Paths at which the image declares a volume.
+    /// Paths at which the image declares a volume, except those that are part of a mount.
     pub image_volumes: Vec<String>,
+    /// Targets of the bind mounts through which it has written.
+    pub changed_mounts: Vec<String>,
     /// Result of the health checks; none: the container has no check.
     pub health: Option<HealthStatus>,
     /// Reason why the container has no user namespace although it asks for one, such as `it is privileged`; otherwise empty.

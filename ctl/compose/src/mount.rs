@@ -95,6 +95,7 @@ fn mount(project: &Project, mount: &Mount) -> MountField {
     };
     let bind =
         (kind == MountKind::Bind).then(|| mount.bind.clone().unwrap_or_default()).map(|bind| BindOptions {
+            follow: String::new(),
             propagation: bind.propagation.as_deref().unwrap_or_default().to_owned(),
             non_recursive: bind.recursive.is_some_and(|recursive| recursive.as_str() == "disabled"),
             read_only_non_recursive: false,

@@ -15,6 +15,7 @@ struct Fields {
     propagation: Option<Propagation>,
     recursion: Option<Recursion>,
     make_source: bool,
+    follow: Follow,
     size: Option<u64>,
     mode: Option<u32>,
     volume: VolumeMount,
@@ -51,6 +52,10 @@ pub(crate) fn tmpfs(text: &str) -> Result<Mount, String> {
     swarm_types::container::tmpfs::parse(text)
 }
 
+fn follow(key: &str, word: &str) -> Result<Follow, String> {
+    Follow::parse(word).ok_or_else(|| format!("{key} `{word}` is neither require nor prefer"))
+}
+
 impl Fields {
     fn set(&mut self, key: &str, value: Option<&str>) -> Result<(), String> {
         let text = || value.ok_or_else(|| format!("`{key}` needs a value"));
@@ -84,6 +89,7 @@ impl Fields {
                 });
             }
             "bind-create-src" => self.make_source = boolean(key, value)?,
+            "bind-follow" => self.follow = follow(key, text()?)?,
             "tmpfs-size" => self.size = Some(size::parse(text()?)?),
             "tmpfs-mode" => {
                 let mode = text()?;
@@ -111,12 +117,7 @@ impl Fields {
                     .ok_or_else(|| "volume-opt: expected NAME=VALUE, e.g. volume-opt=type=nfs".to_owned())?;
                 volume.options.insert(name.to_owned(), value.to_owned());
             }
-            "volume-follow" => {
-                let word = text()?;
-                let follow = Follow::parse(word);
-                volume.follow =
-                    follow.ok_or_else(|| format!("volume-follow `{word}` is neither require nor prefer"))?;
-            }
+            "volume-follow" => volume.follow = follow(key, text()?)?,
             _ => return Err(format!("unexpected key `{key}`")),
         }
         Ok(())
@@ -159,7 +160,11 @@ impl Fields {
     }
 
     fn nothing_of_bind(&self) -> Result<(), String> {
-        match self.propagation.is_some() || self.recursion.is_some() || self.make_source {
+        match self.propagation.is_some()
+            || self.recursion.is_some()
+            || self.make_source
+            || self.follow != Follow::Unset
+        {
             true => Err("options that begin with bind- require type=bind".into()),
             false => Ok(()),
         }
@@ -189,6 +194,7 @@ impl Fields {
             recursive: self.recursion != Some(Recursion::Disabled),
             writable_below: self.recursion == Some(Recursion::Writable),
             make_source: self.make_source,
+            follow: self.follow,
         })
     }
 
@@ -234,6 +240,7 @@ mod tests {
             recursive,
             writable_below,
             make_source: false,
+            follow: Follow::Unset,
         };
         assert_eq!(mount.kind, bind(Propagation::RSlave, true, false));
         for (recursion, kind) in [

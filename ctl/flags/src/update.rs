@@ -104,6 +104,11 @@ pub struct UpdateFlags {
 }
 
 impl UpdateFlags {
+    /// True if the flags name the mounts that go, and put nothing in their place.
+    pub fn only_removes_mounts(&self) -> bool {
+        !self.mount_rm.is_empty() && self.mount_add.is_empty() && self.tmpfs_add.is_empty()
+    }
+
     /// Applies the given flags to `spec`.
     pub fn apply(&self, spec: &mut ServiceSpec, own: Lookup<'_>, known: Known<'_>) -> Result<(), String> {
         self.common.apply(spec)?;

@@ -60,13 +60,16 @@ pub fn mount(mount: &Mount) -> Value {
         out.insert("ReadOnly".into(), true.into());
     }
     match &mount.kind {
-        MountKind::Bind { propagation, recursive, writable_below, make_source } => {
+        MountKind::Bind { propagation, recursive, writable_below, make_source, follow } => {
             let mut options = json!({"Propagation": propagation.as_str(), "NonRecursive": !recursive});
             if *writable_below {
                 options["ReadOnlyNonRecursive"] = true.into();
             }
             if *make_source {
                 options["CreateMountpoint"] = true.into();
+            }
+            if !follow.as_str().is_empty() {
+                options["Follow"] = follow.as_str().into();
             }
             out.insert("BindOptions".into(), options);
         }

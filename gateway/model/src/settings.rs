@@ -140,7 +140,13 @@ fn is_nameless(mount: &Mount) -> bool {
 fn bind(mount: &Mount) -> Option<String> {
     let mut options = Vec::new();
     match &mount.kind {
-        MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: true } => {
+        MountKind::Bind {
+            propagation,
+            recursive: true,
+            writable_below: false,
+            make_source: true,
+            follow: _,
+        } => {
             let is_default = *propagation == swarm_types::container::Propagation::default();
             options.extend((!is_default).then_some(propagation.as_str()));
         }

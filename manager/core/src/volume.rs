@@ -6,7 +6,7 @@
 //! Start:   [`control`], [`copies`].
 //!
 //! Files in reading order: `control.rs`, `copies.rs`, `held.rs`, `shared.rs`, `writers.rs`, `left.rs`, `moving.rs`, `pinned.rs`, `snapshot.rs`, `backup.rs`,
-//! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`, `directory.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
+//! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`, `directory.rs`, `replacement.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod anonymous;
 pub mod backup;
@@ -17,6 +17,7 @@ pub mod held;
 pub mod left;
 pub mod moving;
 pub(crate) mod pinned;
+pub mod replacement;
 pub(crate) mod shared;
 pub mod snapshot;
 pub mod stack_data;

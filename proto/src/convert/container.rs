@@ -127,12 +127,14 @@ impl TryFrom<v1::ContainerSpec> for ContainerSpec {
 impl From<&Mount> for v1::Mount {
     fn from(m: &Mount) -> Self {
         let kind = match &m.kind {
-            MountKind::Bind { propagation, recursive, writable_below, make_source } => {
+            MountKind::Bind { propagation, recursive, writable_below, make_source, follow } => {
                 Kind::Bind(v1::BindOptions {
                     propagation: propagation.as_str().into(),
                     non_recursive: !recursive,
                     writable_below: *writable_below,
                     make_source: *make_source,
+                    must_follow: *follow == Follow::Require,
+                    may_leave: *follow == Follow::Prefer,
                 })
             }
             MountKind::Tmpfs { size_bytes, mode, options } => Kind::Tmpfs(v1::TmpfsOptions {
@@ -162,6 +164,14 @@ impl From<&Mount> for v1::Mount {
     }
 }
 
+fn follow(must_follow: bool, may_leave: bool) -> Follow {
+    match (must_follow, may_leave) {
+        (true, _) => Follow::Require,
+        (false, true) => Follow::Prefer,
+        (false, false) => Follow::Unset,
+    }
+}
+
 impl TryFrom<v1::Mount> for Mount {
     type Error = Malformed;
     fn try_from(m: v1::Mount) -> Result<Self, Malformed> {
@@ -173,6 +183,7 @@ impl TryFrom<v1::Mount> for Mount {
                 recursive: !b.non_recursive,
                 writable_below: b.writable_below,
                 make_source: b.make_source,
+                follow: follow(b.must_follow, b.may_leave),
             },
             Kind::Tmpfs(t) => MountKind::Tmpfs { size_bytes: t.size_bytes, mode: t.mode, options: t.options },
             Kind::Volume(v) => MountKind::Volume(VolumeMount {
@@ -184,11 +195,7 @@ impl TryFrom<v1::Mount> for Mount {
                 generation: v.generation,
                 needs_reflinks: v.needs_reflinks,
                 needs_lease: v.needs_lease,
-                follow: match (v.must_follow, v.may_leave) {
-                    (true, _) => Follow::Require,
-                    (false, true) => Follow::Prefer,
-                    (false, false) => Follow::Unset,
-                },
+                follow: follow(v.must_follow, v.may_leave),
             }),
         };
         Ok(Mount { kind, source: m.source, target: m.target, read_only: m.read_only })

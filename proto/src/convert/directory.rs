@@ -8,14 +8,16 @@ use crate::v1;
 use crate::v1::directory_copy::Origin as WireOrigin;
 
 impl From<PathReport> for v1::PathReport {
-    fn from(PathReport { has_files, is_shared, identity }: PathReport) -> Self {
-        v1::PathReport { has_files, is_shared, identity }
+    fn from(PathReport { has_files, is_shared, identity, is_volatile, file_system }: PathReport) -> Self {
+        v1::PathReport { has_files, is_shared, identity, is_volatile, file_system }
     }
 }
 
 impl From<v1::PathReport> for PathReport {
-    fn from(v1::PathReport { has_files, is_shared, identity }: v1::PathReport) -> Self {
-        PathReport { has_files, is_shared, identity }
+    fn from(
+        v1::PathReport { has_files, is_shared, identity, is_volatile, file_system }: v1::PathReport,
+    ) -> Self {
+        PathReport { has_files, is_shared, identity, is_volatile, file_system }
     }
 }
 
@@ -27,7 +29,11 @@ impl From<&DirectoryCopy> for v1::DirectoryCopy {
             Origin::Copied => WireOrigin::Copied,
             Origin::Written => WireOrigin::Written,
         };
-        v1::DirectoryCopy { report: Some(copy.report.into()), origin: origin.into() }
+        v1::DirectoryCopy {
+            report: Some(copy.report.into()),
+            origin: origin.into(),
+            filled_on: copy.filled_on,
+        }
     }
 }
 
@@ -40,7 +46,7 @@ impl From<v1::DirectoryCopy> for DirectoryCopy {
             // No task moves to files of an unknown origin.
             Ok(WireOrigin::Written) | Err(_) => Origin::Written,
         };
-        DirectoryCopy { report: copy.report.unwrap_or_default().into(), origin }
+        DirectoryCopy { report: copy.report.unwrap_or_default().into(), origin, filled_on: copy.filled_on }
     }
 }
 
@@ -53,8 +59,13 @@ impl From<&Directory> for v1::Directory {
             node_name: home.node_name.clone(),
             since_ms: home.since.0,
             is_written: home.is_written,
+            has_changed: home.has_changed,
         });
-        v1::Directory { surveyed_at_ms: directory.surveyed_at.0, homes: homes.collect() }
+        v1::Directory {
+            surveyed_at_ms: directory.surveyed_at.0,
+            homes: homes.collect(),
+            may_start_empty: directory.may_start_empty,
+        }
     }
 }
 
@@ -66,9 +77,14 @@ impl From<v1::Directory> for Directory {
                 node_name: wire.node_name,
                 since: Timestamp(wire.since_ms),
                 is_written: wire.is_written,
+                has_changed: wire.has_changed,
             };
             (Replica { service: wire.service_name, slot: wire.slot }, home)
         });
-        Directory { surveyed_at: Timestamp(directory.surveyed_at_ms), homes: homes.collect() }
+        Directory {
+            surveyed_at: Timestamp(directory.surveyed_at_ms),
+            homes: homes.collect(),
+            may_start_empty: directory.may_start_empty,
+        }
     }
 }

@@ -213,6 +213,7 @@ pub(super) fn without_spec(t: &Task) -> v1::Task {
         relieves_id: t.relieves.to_string(),
         awaited: t.awaited.as_deref().map(Into::into),
         notice: t.notice.clone(),
+        filled_directories: t.filled_directories.clone(),
         named_resources: t.named_resources.iter().map(Into::into).collect(),
         default_log: t.default_log.as_deref().map(Into::into),
     }
@@ -258,6 +259,7 @@ pub(super) fn with_spec(t: v1::Task, spec: Arc<TaskSpec>) -> Result<Task, Malfor
         assigned_at: Timestamp(t.assigned_at_ms),
         awaited: t.awaited.map(AwaitedPorts::try_from).transpose()?.map(Box::new),
         notice: t.notice,
+        filled_directories: t.filled_directories,
         named_resources: t.named_resources.into_iter().map(Into::into).collect(),
         default_log: t.default_log.map(|log| Arc::new(log.into())),
     })
@@ -297,6 +299,7 @@ impl From<&TaskStatus> for v1::TaskStatus {
                 listening: c.listening.as_deref().map(Into::into),
                 without_userns: c.without_userns.clone(),
                 image_volumes: c.image_volumes.clone(),
+                changed_mounts: c.changed_mounts.clone(),
             }),
             reason: Reason::from(s.reason).into(),
         }
@@ -358,6 +361,7 @@ fn container_status(c: v1::ContainerStatus) -> Result<ContainerStatus, Malformed
         listening: c.listening.map(Listening::try_from).transpose()?.map(Box::new),
         without_userns: c.without_userns,
         image_volumes: c.image_volumes,
+        changed_mounts: c.changed_mounts,
     })
 }
 

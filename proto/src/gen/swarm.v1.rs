@@ -1150,6 +1150,12 @@ pub struct BindOptions {
     /// Creates a missing source as a directory.
     #[prost(bool, tag = "4")]
     pub make_source: bool,
+    /// The mount is no cache (`bind-follow=require`). This is the default, unless the service had it as a cache.
+    #[prost(bool, tag = "1650")]
+    pub must_follow: bool,
+    /// The mount is a cache: its tasks may start without the files (`bind-follow=prefer`).
+    #[prost(bool, tag = "1651")]
+    pub may_leave: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeOptions {
@@ -1776,6 +1782,9 @@ pub struct Service {
     /// wait for them.
     #[prost(message, repeated, tag = "1400")]
     pub earlier_writers: ::prost::alloc::vec::Vec<EarlierWriter>,
+    /// Its slots stay with the directories that they have changed.
+    #[prost(bool, tag = "1650")]
+    pub follows_changes: bool,
 }
 /// A service that must have stopped writing before another one starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2260,6 +2269,12 @@ pub struct Task {
     /// `release_number` of the template from which the task was created. 0 if it is unknown.
     #[prost(uint64, tag = "1202")]
     pub release_number: u64,
+    /// Sources of its bind mounts that had files on its node, each with its `PathReport.file_system`.
+    #[prost(btree_map = "string, fixed64", tag = "1650")]
+    pub filled_directories: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// Ports on which the predecessor of a task has listened.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2488,12 +2503,15 @@ pub struct ContainerStatus {
     /// Reason why the container has no private user namespace although its spec has USERNS_PRIVATE.
     #[prost(string, tag = "155")]
     pub without_userns: ::prost::alloc::string::String,
-    /// Paths at which the image declares a volume.
+    /// Paths at which the image declares a volume, except those that are part of a mount.
     #[prost(string, repeated, tag = "1040")]
     pub image_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Absent if the task has no network. Nodes before 0.6.0 never set it.
     #[prost(message, optional, tag = "9")]
     pub listening: ::core::option::Option<ListeningStatus>,
+    /// Targets of the bind mounts through which it has written.
+    #[prost(string, repeated, tag = "1650")]
+    pub changed_mounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealthStatus {
@@ -2618,6 +2636,12 @@ pub struct PathReport {
     /// Equal on nodes that run on one kernel and see the same directory. 0 if the path is missing.
     #[prost(fixed64, tag = "3")]
     pub identity: u64,
+    /// The path is in memory, or is a socket or a device.
+    #[prost(bool, tag = "1650")]
+    pub is_volatile: bool,
+    /// Stands for the mounted file system that has the path, or would have it. 0 if unknown.
+    #[prost(fixed64, tag = "1651")]
+    pub file_system: u64,
 }
 /// What a node has at the source of a bind mount.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2626,6 +2650,9 @@ pub struct DirectoryCopy {
     pub report: ::core::option::Option<PathReport>,
     #[prost(enumeration = "directory_copy::Origin", tag = "2")]
     pub origin: i32,
+    /// The last `PathReport.file_system` with which it had files.
+    #[prost(fixed64, tag = "1650")]
+    pub filled_on: u64,
 }
 /// Nested message and enum types in `DirectoryCopy`.
 pub mod directory_copy {
@@ -2683,6 +2710,9 @@ pub struct Directory {
     pub surveyed_at_ms: u64,
     #[prost(message, repeated, tag = "2")]
     pub homes: ::prost::alloc::vec::Vec<directory::Home>,
+    /// True from UseVolume without a node until a slot writes to the path.
+    #[prost(bool, tag = "1650")]
+    pub may_start_empty: bool,
 }
 /// Nested message and enum types in `Directory`.
 pub mod directory {
@@ -2702,6 +2732,9 @@ pub mod directory {
         pub since_ms: u64,
         #[prost(bool, tag = "6")]
         pub is_written: bool,
+        /// Its node has reported a write, so the files of other nodes are older.
+        #[prost(bool, tag = "1650")]
+        pub has_changed: bool,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6574,6 +6607,9 @@ pub struct UpdateServiceRequest {
     /// Only Apply accepts it.
     #[prost(uint64, tag = "1050")]
     pub rollback_to: u64,
+    /// Accepts that a mount with data is removed, or replaced by an empty one. Otherwise that fails with FAILED_PRECONDITION.
+    #[prost(bool, tag = "1650")]
+    pub start_empty: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateServiceResponse {

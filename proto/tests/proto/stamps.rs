@@ -21,6 +21,12 @@ const UNSTAMPED: &[&str] = &[
     "StackDeclarations.external_networks",
     "StackDeclarations.external_secrets",
     "StackDeclarations.external_configs",
+    // It waives a check that an older leader does not make.
+    "UpdateServiceRequest.start_empty",
+    // Nodes report these in every version. An older leader drops them.
+    "ContainerStatus.changed_mounts",
+    "PathReport.is_volatile",
+    "PathReport.file_system",
 ];
 
 /// A method, field or enum value.

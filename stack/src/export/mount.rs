@@ -61,7 +61,7 @@ fn volume(mount: &Mount, volume: &VolumeMount, spec: &ServiceSpec, objects: &Obj
 }
 
 fn bind(mount: &Mount, spec: &ServiceSpec) -> Yaml {
-    let MountKind::Bind { propagation, recursive, writable_below, make_source } = mount.kind else {
+    let MountKind::Bind { propagation, recursive, writable_below, make_source, follow } = mount.kind else {
         return Mapping::default().into();
     };
     let relabel = spec.task.container.privileges.labels.relabel.get(&mount.source);
@@ -71,7 +71,9 @@ fn bind(mount: &Mount, spec: &ServiceSpec) -> Yaml {
     let words = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty()).map(str::to_owned));
     // The short form creates a missing source, unless it is a socket.
     let is_short = recursive && !writable_below && (make_source || mount.source.ends_with(".sock"));
-    if let Some(text) = short(&[&mount.source, &mount.target], &words).filter(|_| is_short) {
+    if let Some(text) =
+        short(&[&mount.source, &mount.target], &words).filter(|_| is_short && follow == Follow::Unset)
+    {
         return text.into();
     }
     let mut options = Mapping::default();
@@ -83,7 +85,9 @@ fn bind(mount: &Mount, spec: &ServiceSpec) -> Yaml {
         if recursive { "writable" } else { "disabled" },
     );
     options.put("selinux", selinux);
-    long("bind", &mount.source, mount, options).into()
+    let mut entry = long("bind", &mount.source, mount, options);
+    entry.put(Extension::Follow.name(), follow.as_str());
+    entry.into()
 }
 
 /// Returns `PART:PART:OPTION,OPTION`; none if a part would be split, or taken for a drive of Windows.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::container::user_namespace::{Userns, has_host_label};
-use swarm_types::container::{Follow, Mount, MountKind};
+use swarm_types::container::{Mount, MountKind};
 use swarm_types::data::{DataKind, DataReference};
 use swarm_types::id::DataId;
 use swarm_types::network::endpoint::PublishMode;
@@ -109,13 +109,11 @@ pub(super) fn as_stored(new: &StackService, old: &Service, cluster: &Cluster) ->
     }
     for mount in &mut task.container.mounts {
         // Managers have chosen a value for a mount whose file does not set one.
-        let follow = old.spec.task.container.follow_of(mount).unwrap_or_default();
+        mount.choose_follow(old.spec.task.container.follow_of(mount).unwrap_or_default());
         let stack = stack_label(&old.spec, mount);
         let MountKind::Volume(volume) = &mut mount.kind else { continue };
         volume.labels.extend(stack.map(|stack| (NAMESPACE_LABEL.to_owned(), stack)));
-        if volume.follow == Follow::Unset {
-            volume.follow = follow;
-        }
+
         if volume.options.is_empty()
             && let Some(known) = cluster.volume_named(&mount.source)
         {

@@ -87,6 +87,7 @@ impl Scope<'_> {
             recursive: options.recursive != Some(Recursion::Disabled),
             writable_below: options.recursive == Some(Recursion::Writable),
             make_source: options.create_host_path.is_some_and(|flag| flag.0) && !self.is_file(source),
+            follow: follow(mount, None, context)?,
         })
     }
 

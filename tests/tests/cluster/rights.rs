@@ -385,6 +385,7 @@ async fn a_viewer_reads_no_credential() {
             spec,
             rollback: false,
             rollback_to: 0,
+            start_empty: false,
         };
         admin.update_service(request).await.map_err(|e| e.to_string())?;
         let mut tasks = admin.list_tasks(v1::ListTasksRequest::default()).await.unwrap().into_inner().tasks;

@@ -15,6 +15,7 @@ mod compose;
 mod container;
 mod demo;
 mod deploy;
+mod directories;
 mod dns_query;
 mod docker_api;
 mod docker_clients;

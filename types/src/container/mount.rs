@@ -17,6 +17,30 @@ pub struct Mount {
     pub read_only: bool,
 }
 
+impl Mount {
+    /// Returns the rule for the nodes of its tasks; none for a tmpfs.
+    pub fn follow(&self) -> Option<Follow> {
+        match self.kind {
+            MountKind::Bind { follow, .. } | MountKind::Volume(VolumeMount { follow, .. }) => Some(follow),
+            MountKind::Tmpfs { .. } => None,
+        }
+    }
+
+    /// Sets that rule, unless the mount has one.
+    pub fn choose_follow(&mut self, chosen: Follow) {
+        if let MountKind::Bind { follow, .. } | MountKind::Volume(VolumeMount { follow, .. }) = &mut self.kind
+            && *follow == Follow::Unset
+        {
+            *follow = chosen;
+        }
+    }
+
+    /// True if a task can do without its data.
+    pub fn is_cache(&self) -> bool {
+        self.follow() == Some(Follow::Prefer)
+    }
+}
+
 /// Kinds of a [`Mount`], each with its own settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MountKind {
@@ -30,6 +54,8 @@ pub enum MountKind {
         writable_below: bool,
         /// True if a missing source is created as a directory (`bind-create-src`).
         make_source: bool,
+        /// [`Follow::Prefer`] for a cache.
+        follow: Follow,
     },
     /// A file system in memory, deleted with the container.
     Tmpfs {
@@ -107,6 +133,7 @@ impl Default for MountKind {
             recursive: true,
             writable_below: false,
             make_source: false,
+            follow: Follow::Unset,
         }
     }
 }

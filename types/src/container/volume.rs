@@ -1,6 +1,7 @@
 //! Names for anonymous volumes: those that a container's spec or image declares by their path only.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::container::{Mount, MountKind, VolumeMount};
 use crate::id::{MAX_ID_BYTES, TaskId};
@@ -23,6 +24,22 @@ pub fn named(id: TaskId, mounts: &[Mount], of_image: &[String]) -> Vec<Mount> {
         volume.source = format!("{id}-{number}");
     }
     all
+}
+
+/// Returns the innermost of the targets that contain a path, with its mount.
+pub fn innermost<'a, T>(mounts: impl Iterator<Item = (&'a str, T)>, path: &str) -> Option<(&'a Path, T)> {
+    let path = Path::new("/").join(path);
+    let above = mounts
+        .map(|(target, mount)| (Path::new(target), mount))
+        .filter(|(target, _)| path.starts_with(target));
+    above.max_by_key(|(target, _)| target.components().count())
+}
+
+/// True if a path lies below a writable directory or named volume, and has no mount of its own.
+pub fn is_in_writable_mount(mounts: &[Mount], path: &str) -> bool {
+    innermost(mounts.iter().map(|mount| (mount.target.as_str(), mount)), path).is_some_and(
+        |(target, mount)| Path::new("/").join(path) != target && !mount.read_only && !mount.source.is_empty(),
+    )
 }
 
 /// Most volumes of an image that the status of a task lists.

@@ -66,6 +66,7 @@ mod tests {
                 recursive: true,
                 writable_below: false,
                 make_source: false,
+                follow: Default::default(),
             },
             false => MountKind::Volume(VolumeMount::default()),
         };

@@ -20,6 +20,8 @@ pub struct Directory {
     pub surveyed_at: Timestamp,
     /// Node on which each slot has used the path last.
     pub homes: BTreeMap<Replica, Home>,
+    /// True from `volume use --empty` until a slot writes to the path.
+    pub may_start_empty: bool,
 }
 
 /// A slot of a service. The name identifies the service, so that the record outlives its removal.
@@ -47,6 +49,8 @@ pub struct Home {
     pub since: Timestamp,
     /// False if the mount was read-only.
     pub is_written: bool,
+    /// True once its node has reported a write. Files that other nodes have at the path are older then.
+    pub has_changed: bool,
 }
 
 impl Directory {
@@ -70,6 +74,17 @@ pub struct PathReport {
     pub is_shared: bool,
     /// Equal on nodes that run on one kernel and see the same directory; 0 if the path is missing.
     pub identity: u64,
+    /// True if it does not survive a reboot: it is in memory, or is a socket or a device.
+    pub is_volatile: bool,
+    /// Stands for the mounted file system that has the path, or would have it; 0: unknown.
+    pub file_system: u64,
+}
+
+impl PathReport {
+    /// True if the files that were on this file system are gone, and a user has not merely emptied their directory.
+    pub fn has_lost(&self, file_system: u64) -> bool {
+        file_system != 0 && !self.has_files && (self.identity == 0 || self.file_system != file_system)
+    }
 }
 
 /// What a node has at a path.
@@ -79,6 +94,8 @@ pub struct DirectoryCopy {
     pub report: PathReport,
     /// Origin of the files.
     pub origin: Origin,
+    /// The last [`PathReport::file_system`] with which it had files; 0: none.
+    pub filled_on: u64,
 }
 
 /// Origin of the files that a node has at a path.
@@ -102,6 +119,8 @@ pub struct BindSource {
     pub path: String,
     /// True if the task cannot write through the mount.
     pub read_only: bool,
+    /// True if the task can do without the files.
+    pub is_cache: bool,
 }
 
 /// True for a bind mount, unless its name is that of a socket.
@@ -121,12 +140,32 @@ pub fn source(task: &Task, mount: &Mount) -> Option<BindSource> {
         return None;
     }
     let path = template::name(&mount.source, &task.service, &task.service_annotations, task.slot)?;
-    Some(BindSource { path: normalize(&path), read_only: mount.read_only })
+    Some(BindSource { path: normalize(&path), read_only: mount.read_only, is_cache: mount.is_cache() })
 }
 
 /// Returns each [`source`] of a task.
 pub fn sources(task: &Task) -> impl Iterator<Item = BindSource> {
     task.spec.container.mounts.iter().filter_map(|mount| source(task, mount))
+}
+
+/// True if a node reports the first write through a mount.
+pub fn is_watched(mount: &Mount) -> bool {
+    may_hold_data(mount) && !mount.read_only && !mount.is_cache()
+}
+
+/// True if the node of a task has reported a write to a path.
+pub fn has_changed(task: &Task, path: &str) -> bool {
+    let changed = task.status.container.as_ref().map_or(&[][..], |container| &container.changed_mounts);
+    let mut mounts = task.spec.container.mounts.iter().filter(|mount| changed.contains(&mount.target));
+    mounts.any(|mount| source(task, mount).is_some_and(|source| source.path == path))
+}
+
+/// Returns the text for a directory that [has lost](PathReport::has_lost) its files. `path` is quoted for a shell.
+pub fn loss_advice(path: &str) -> String {
+    format!(
+        "directory {path} had files, and is now missing or on another file system: mount its disk or restore it, or start \
+         empty with `swarmctl volume use --empty {path}`"
+    )
 }
 
 /// Removes `.` and repeated or trailing slashes, so that a path has one record.

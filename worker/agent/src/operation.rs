@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use swarm_types::id::TaskId;
+use swarm_types::task::ContainerStatus;
 use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
+use swarm_types::volume::directory::is_watched;
 use swarm_worker_core::agent::Input;
 use swarm_worker_core::serving::pause_while_running;
 use swarm_worker_core::step::{Failure, Op, Outcome};
+use swarm_worker_executor::Exit;
 use swarm_worker_executor::{ExecError, Executor, FoundState, Missing};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -20,10 +23,10 @@ use tracing::{debug, warn};
 
 use crate::task_containers::TaskContainers;
 
-/// Channel for [`Input::Waits`] and [`Input::Listens`].
+/// Channel for [`Input::Waits`], [`Input::Listens`] and [`Input::Wrote`].
 pub(crate) type Waits = mpsc::UnboundedSender<Input>;
 
-/// Interval for querying why a task does not count as running yet.
+/// Interval for querying why a task does not count as running yet, and whether it has written to a directory.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Performs `op` and returns its outcome. A panic of the executor counts as a failure of this operation only.
@@ -60,15 +63,18 @@ pub(crate) async fn perform(
 }
 
 async fn execute(executor: Arc<dyn Executor>, task: &Task, op: Op, waits: &Waits) -> Outcome {
+    let with_changes =
+        |exit| Outcome::Ended(Exit { changed_mounts: executor.changed_mounts(task.id), ..exit });
     let outcome = match op {
         Op::Prepare => executor.prepare(task).await.map(|()| Outcome::Done),
         Op::Start => start(&*executor, task, waits).await,
         Op::Wait => tokio::select! {
-            biased;
-            ended = executor.wait(task.id) => ended.map(Outcome::Ended),
-            never = watch_ports(&*executor, task, waits) => match never {},
-        },
-        Op::Shutdown => executor.shutdown(task.id).await.map(Outcome::Ended),
+                    biased;
+                    ended = executor.wait(task.id) => ended.map(with_changes),
+        never = watch_changes(&*executor, task, waits) => match never {},
+                    never = watch_ports(&*executor, task, waits) => match never {},
+                },
+        Op::Shutdown => executor.shutdown(task.id).await.map(with_changes),
         Op::Remove => executor.remove(task.id).await.map(|()| Outcome::Done),
     };
     outcome.unwrap_or_else(|e| match e {
@@ -101,6 +107,7 @@ async fn start(executor: &dyn Executor, task: &Task, waits: &Waits) -> Result<Ou
             }
         }
     };
+    let container = ContainerStatus { changed_mounts: executor.changed_mounts(task.id), ..container };
     if container.pid != 0 {
         return Ok(Outcome::Started(container));
     }
@@ -118,6 +125,21 @@ async fn watch_ports(executor: &dyn Executor, task: &Task, waits: &Waits) -> Inf
             last = Some(seen.clone());
             let _gone = waits.send(Input::Listens(task.id, seen));
         }
+    }
+    std::future::pending().await
+}
+
+/// Reports the first write of a running task to each of its directories. Never returns.
+async fn watch_changes(executor: &dyn Executor, task: &Task, waits: &Waits) -> Infallible {
+    let watched = task.spec.container.mounts.iter().filter(|mount| is_watched(mount)).count();
+    let mut reported = 0;
+    while reported < watched {
+        let targets = executor.changed_mounts(task.id);
+        if targets.len() > reported {
+            reported = targets.len();
+            let _gone = waits.send(Input::Wrote(task.id, targets));
+        }
+        tokio::time::sleep(LOOK).await;
     }
     std::future::pending().await
 }

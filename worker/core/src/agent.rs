@@ -65,6 +65,8 @@ pub enum Input {
     Checked(TaskId, HealthStatus),
     /// A running task listens on these ports.
     Listens(TaskId, Listening),
+    /// A running task has written through the bind mounts with these targets.
+    Wrote(TaskId, Vec<String>),
     /// The dispatcher has confirmed these states.
     Reported(Vec<(TaskId, TaskState)>),
     /// This node leaves the cluster: stop and remove everything. [`Agent::is_idle`] is true when that is done.
@@ -193,6 +195,7 @@ impl Agent {
             }
             Input::Checked(task, health) => self.observed(task, |entry| entry.checked(health), &mut out),
             Input::Listens(task, seen) => self.observed(task, |entry| entry.listens(seen), &mut out),
+            Input::Wrote(task, targets) => self.observed(task, |entry| entry.has_written(targets), &mut out),
             Input::Reported(states) => {
                 self.reporter.taken(&states);
                 BTreeSet::new()

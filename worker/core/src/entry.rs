@@ -260,13 +260,28 @@ impl Entry {
         is_changed
     }
 
+    /// Stores the bind mounts through which a running task has written. True if the status changed.
+    pub(crate) fn has_written(&mut self, targets: Vec<String>) -> bool {
+        let mut status = self.task.status.clone();
+        let runs = status.state == TaskState::Running;
+        let container =
+            status.container.as_mut().filter(|container| runs && container.changed_mounts != targets);
+        let Some(container) = container else { return false };
+        container.changed_mounts = targets;
+        self.set(status);
+        true
+    }
+
     /// True if this node knows more of the task than a status of the managers says.
     pub(crate) fn is_ahead_of(&self, theirs: &TaskStatus) -> bool {
         let own = &self.task.status;
         let both_run = own.state == TaskState::Running && theirs.state == TaskState::Running;
         let has_other_health = own.health().is_some_and(|health| must_report(theirs.health(), health));
         let has_other_ports = own.listening().is_some() && own.listening() != theirs.listening();
-        own.state > theirs.state || both_run && (has_other_health || has_other_ports)
+        let changes =
+            |status: &TaskStatus| status.container.as_ref().map_or(0, |one| one.changed_mounts.len());
+        own.state > theirs.state
+            || both_run && (has_other_health || has_other_ports || changes(own) > changes(theirs))
     }
 
     /// Stores why the task has to wait for an earlier one, or that it does not any more. True if the status changed.

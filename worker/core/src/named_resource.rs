@@ -102,6 +102,7 @@ mod tests {
                     recursive: true,
                     writable_below: false,
                     make_source: false,
+                    follow: Default::default(),
                 },
             };
             ContainerSpec { mounts: vec![mount], ..ContainerSpec::default() }

@@ -31,6 +31,8 @@ pub struct Exit {
     pub health: Option<HealthStatus>,
     /// Time of the end by the node's clock; zero if unknown.
     pub at: Timestamp,
+    /// See [`ContainerStatus::changed_mounts`].
+    pub changed_mounts: Vec<String>,
 }
 
 /// A container that exists on the node, found after a restart of the daemon.

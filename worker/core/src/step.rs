@@ -263,6 +263,9 @@ fn ended(task: &Task, state: TaskState, exit: &Exit, now: Timestamp) -> Option<T
     container.pid = 0;
     container.exit_code = exit.code;
     container.oom_killed = is_oom_kill(exit);
+    if !exit.changed_mounts.is_empty() {
+        container.changed_mounts.clone_from(&exit.changed_mounts);
+    }
     // A daemon that has started since the last check does not know its result.
     if !task.status.is_unhealthy() {
         container.health = exit.health.clone().or(container.health.take());

@@ -106,6 +106,9 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns the ports on which a task listens now; `None` if it does not run, or has no network.
     fn listening(&self, task: &Task) -> Option<Listening>;
 
+    /// Returns the targets of the bind mounts through which a task has written, also after its end.
+    fn changed_mounts(&self, task: TaskId) -> Vec<String>;
+
     /// Returns the current state of a task's container; `None` if it does not exist, or its files were removed.
     fn inspect(&self, task: TaskId) -> Result<Option<Inspected>, ExecError>;
 

@@ -38,12 +38,14 @@ mod config;
 mod containers;
 mod data;
 mod describe;
+mod directory;
 mod disk_check;
 mod disk_pressure;
 mod etc_files;
 mod exec;
 mod exit;
 mod health;
+mod image_volume;
 mod images;
 mod inspect;
 mod isolation;
@@ -247,6 +249,10 @@ impl Executor for RuntimeExecutor {
         let (_, others) = self.containers.standalone.kernel_limits(others).unwrap_or_default();
         missing.map(|name| unenforced(name, "this host")).chain(others).collect()
     }
+    fn changed_mounts(&self, task: TaskId) -> Vec<String> {
+        self.changed_mounts(task.as_str())
+    }
+
     fn health(&self, task: TaskId) -> Option<HealthStatus> {
         self.health.last(task).0
     }

@@ -44,6 +44,10 @@ impl Bundle {
     pub fn lease(&self) -> PathBuf {
         self.0.join("lease")
     }
+    /// Record with the targets of the watched mounts through which the container has written.
+    pub fn changed(&self) -> PathBuf {
+        self.0.join("changed.json")
+    }
     /// File written by the daemon once the container's health check has passed.
     pub fn healthy(&self) -> PathBuf {
         self.0.join("healthy")

@@ -80,6 +80,12 @@ pub struct ContainerConfig {
     pub read_only: bool,
     /// Mounts over the root, in this order.
     pub mounts: Vec<Mount>,
+    /// Targets of the mounts whose first write is recorded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub watched_mounts: Vec<String>,
+    /// Volumes of the image that are part of one of the mounts. `None`: each has an anonymous volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_directories: Option<Vec<String>>,
     /// Files of the host that replace files of the container (`/etc/hosts`, …).
     pub files: Vec<FileMount>,
     /// Names of capabilities (`CAP_…`).
@@ -298,6 +304,8 @@ impl ContainerConfig {
             domain_name: String::new(),
             read_only: spec.read_only,
             mounts: Vec::new(),
+            watched_mounts: Vec::new(),
+            image_directories: None,
             files: Vec::new(),
             capabilities: DEFAULT.iter().map(|name| (*name).to_owned()).collect(),
             no_new_privileges: privileges.no_new_privileges,

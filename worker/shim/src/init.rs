@@ -20,10 +20,12 @@ use swarm_worker_network_fdstore::send_files;
 use crate::bundle::Bundle;
 use crate::capability::{COUNT, Set};
 use crate::cgroup::CgroupEntry;
+use crate::changes::Changes;
 use crate::config::{ContainerConfig, Network, Rlimit};
 use crate::exec::{self, reason};
 use crate::hooks::Turn;
 use crate::id_mapping::{self, IdMapping};
+use crate::image_directory::ImageDirectories;
 use crate::record::StartFailure;
 use crate::terminal::Terminal;
 use crate::user::{self, User};
@@ -45,6 +47,8 @@ pub(crate) struct Pipes {
     pub(crate) stdin: Option<OwnedFd>,
     /// Connection to the supervisor, if it has hooks to run.
     pub(crate) turn: Option<Turn>,
+    /// Tells the supervisor of writes.
+    pub(crate) changes: Changes,
 }
 
 /// Input and output of the program: pipes, or a terminal whose other end is sent to the supervisor.
@@ -63,11 +67,11 @@ pub(crate) fn run(
     pipes: Pipes,
     mapping: Option<IdMapping>,
 ) -> ! {
-    let Pipes { stdout, stderr, orphaned, status, terminal, stdin, turn } = pipes;
+    let Pipes { stdout, stderr, orphaned, status, terminal, stdin, turn, changes } = pipes;
     let mut status = File::from(status);
     let output =
         Output { stdout: &stdout, stderr: &stderr, terminal: terminal.as_ref(), stdin: stdin.as_ref() };
-    let failure = match prepare(bundle, config, cgroup_entry, &orphaned, &output, turn, mapping) {
+    let failure = match prepare(bundle, config, cgroup_entry, &orphaned, &output, (turn, changes), mapping) {
         Ok((path, env)) => match config.init.then(pid1::split_and_wait).transpose() {
             Ok(Some(Some(program))) => {
                 drop((stdout, stderr, orphaned, terminal, stdin, status)); // closing `status` reports the start
@@ -92,7 +96,7 @@ fn prepare(
     cgroup_entry: CgroupEntry,
     orphaned: &OwnedFd,
     output: &Output<'_>,
-    turn: Option<Turn>,
+    (turn, changes): (Option<Turn>, Changes),
     mapping: Option<IdMapping>,
 ) -> Result<Program, StartFailure> {
     sys::reset_signals();
@@ -121,6 +125,7 @@ fn prepare(
     let user = find_user(&config.user, &config.groups)?;
     devices::give_to_user(&config.device_nodes, &user)?;
     hooks::create(bundle, config, host, turn)?;
+    changes.begin();
     let cwd = if config.cwd.is_empty() { "/" } else { config.cwd.as_str() };
     make_working_directory(cwd)?;
     redirect(output, terminal, &null, &user)?;
@@ -182,6 +187,7 @@ fn enter_root(
     mapping.map_or(Ok(()), |mapping| mapping.map_mounts(bundle, config, &binds))?;
     rootfs::enter(bundle, config, rootfs::Changes::Volatile)?;
     mounts::fill(&mut binds, config)?;
+    let directories = ImageDirectories::read(config);
     let shm_bytes = (!config.isolation.no_shared_memory).then_some(config.shm_bytes);
     let null = kernel_files::mount_all(shm_bytes, config.privileged, &config.security)?;
     mapping.map_or(Ok(()), IdMapping::map_dev)?;
@@ -192,6 +198,7 @@ fn enter_root(
     let terminal = config.tty.then(open_terminal).transpose();
     let terminal = terminal.map_err(|e| StartFailure::of("make a terminal", &e))?;
     mounts::attach(binds)?;
+    directories.create(config)?;
     Ok((null, terminal))
 }
 

@@ -55,6 +55,7 @@ pub mod tunnel;
 pub mod user_namespace;
 
 mod at_rest;
+mod changes;
 mod debug_root;
 mod exec;
 mod executable;
@@ -62,6 +63,7 @@ pub mod fill;
 mod hooks;
 mod host_root;
 mod id_mapping;
+mod image_directory;
 mod init;
 mod kernel_files;
 mod mask;

@@ -3,6 +3,8 @@
 //! It first leaves the daemon's session and process group, so that signals to the daemon do not reach the
 //! container. It holds the bundle's lock from before its first step until after its last.
 
+mod output;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -19,6 +21,7 @@ use swarm_worker_network_fdstore::receive_files;
 
 use crate::bundle::Bundle;
 use crate::cgroup::CgroupPlan;
+use crate::changes::Changes;
 use crate::clock;
 use crate::config::{CONFIG_VERSION, ContainerConfig, Hook, LogTarget, OLDEST_VERSION};
 use crate::console::Console;
@@ -28,6 +31,7 @@ use crate::lease::{self, Lease, Watch};
 use crate::log::{Cutter, Stream, Writer};
 use crate::record::{self, Cause, Durability, Exit, Process, StartFailure, Started};
 use crate::{init, namespace, sys};
+use output::{Output, Sink};
 
 /// Entry point of `swarmd-shim`. Standard input is the locked lock file, and standard output the pipe on
 /// which the daemon waits for one record: [`Started`] or [`StartFailure`].
@@ -116,6 +120,7 @@ struct Running {
     hooks: Vec<Hook>,
     /// `None` if the container needs no lease.
     watch: Option<Watch>,
+    changes: Changes,
     /// Effect of a power loss on the record of the end.
     durability: Durability,
 }
@@ -155,6 +160,7 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
         clean(&config.cgroup);
         StartFailure::setup(failure)
     })?;
+    let changes = Changes::open(&config.watched_mounts);
     let child = match namespace::clone(&config, cgroup_entry.clone_into_dir.as_ref().map(AsFd::as_fd)) {
         Err(e) => {
             clean(&config.cgroup);
@@ -170,6 +176,7 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
                 terminal: terminal_in,
                 stdin: stdin_out,
                 turn: turn_in,
+                changes,
             };
             init::run(bundle, &config, cgroup_entry, pipes, mapping)
         }
@@ -199,6 +206,7 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
                 cgroup,
                 hooks,
                 watch,
+                changes,
                 durability,
             })
         }
@@ -297,7 +305,8 @@ impl Running {
             console.wait_for_first();
         }
         loop {
-            let ended = wait(&self.child.pidfd, &outputs)?;
+            let ended = wait(&self.child.pidfd, &outputs, &self.changes)?;
+            self.changes.record(bundle);
             for output in &mut outputs {
                 output.carry(&mut buffer, &mut self.log, console, ended);
             }
@@ -326,59 +335,13 @@ impl Running {
     }
 }
 
-/// Waits until there is output or the first process has ended; true if it has.
-fn wait(pidfd: &OwnedFd, outputs: &[Output; 2]) -> io::Result<bool> {
+/// Waits until there is output or a write, or the first process has ended; true if it has.
+fn wait(pidfd: &OwnedFd, outputs: &[Output; 2], changes: &Changes) -> io::Result<bool> {
     let mut fds = vec![PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
     let open = outputs.iter().filter_map(|o| o.pipe.as_ref());
-    fds.extend(open.map(|p| PollFd::new(p.as_fd(), PollFlags::POLLIN)));
+    fds.extend(open.map(AsFd::as_fd).chain(changes.files()).map(|file| PollFd::new(file, PollFlags::POLLIN)));
     poll(&mut fds, PollTimeout::NONE)?;
     Ok(fds[0].revents().is_some_and(|r| !r.is_empty()))
-}
-
-/// Log of the container; none if its output is discarded.
-struct Sink(Option<Writer>);
-
-impl Sink {
-    /// Ignores errors, because a full disk must not stop the container; the lines are lost.
-    fn append(&mut self, lines: &[u8]) {
-        let _kept = self.0.as_mut().map(|log| log.append(lines));
-    }
-}
-
-struct Output {
-    pipe: Option<OwnedFd>,
-    cutter: Cutter,
-}
-
-impl Output {
-    /// Copies available output to the log: one piece, or everything if `all` is set.
-    fn carry(&mut self, buffer: &mut [u8], log: &mut Sink, console: Option<&Console>, all: bool) {
-        while let Some(pipe) = &self.pipe {
-            match nix::unistd::read(pipe, buffer) {
-                // A terminal returns EIO when no process has it open any more.
-                Ok(0) | Err(nix::errno::Errno::EIO) => self.pipe = None,
-                Ok(n) => {
-                    let mut lines = Vec::with_capacity(n + 64);
-                    self.cutter.push(&buffer[..n], clock::now_ns(), &mut lines);
-                    log.append(&lines);
-                    if let Some(console) = console {
-                        console.tell(self.cutter.stream(), &buffer[..n]);
-                    }
-                    if !all {
-                        return;
-                    }
-                }
-                Err(nix::errno::Errno::EINTR) => {}
-                Err(_) => return, // no data
-            }
-        }
-    }
-
-    fn finish(&mut self, log: &mut Sink) {
-        let mut lines = Vec::new();
-        self.cutter.finish(clock::now_ns(), &mut lines);
-        log.append(&lines);
-    }
 }
 
 /// Kills the remaining processes in the cgroups and removes these. The kernel needs a moment to release ended

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use nix::sys::statfs::statfs;
+use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 use swarm_types::hash::fnv;
 use swarm_types::volume::directory::PathReport;
@@ -30,6 +31,16 @@ const NETWORK_TYPES: [u32; 12] = [
     0x5346_414f, // OpenAFS
     0x786f_4256, // VirtualBox
 ];
+/// Types of statfs(2) whose files are in memory.
+const MEMORY_TYPES: [u32; 7] = [
+    0x0102_1994, // tmpfs, devtmpfs
+    0x8584_58f6, // ramfs
+    0x9584_58f6, // hugetlbfs
+    0x0000_9fa0, // procfs
+    0x6265_6572, // sysfs
+    0x6367_7270, // cgroup2
+    0x0027_e0eb, // cgroup
+];
 /// GlusterFS, virtiofs and object stores have this type, but so do some local file systems.
 const FUSE: u32 = 0x6573_5546;
 /// A tree with more directories counts as content.
@@ -43,6 +54,8 @@ struct Json {
     has_files: bool,
     is_shared: bool,
     identity: u64,
+    is_volatile: bool,
+    file_system: u64,
 }
 
 /// Prints the report on a path.
@@ -75,6 +88,8 @@ fn report(path: &Path) -> PathReport {
         has_files,
         is_shared: is_special || NETWORK_TYPES.contains(&kind) || kind == FUSE && has_files,
         identity: metadata.as_ref().and_then(identity).unwrap_or(0),
+        is_volatile: is_special || MEMORY_TYPES.contains(&kind),
+        file_system: mounted_file_system(path).unwrap_or(0),
     }
 }
 
@@ -95,6 +110,16 @@ fn has_files(root: &Path) -> bool {
     false
 }
 
+/// Differs for another disk at the same mount point, and for the directory that a mount covers. A reboot keeps it, unless the
+/// file system has no UUID in its ID and its device gets another number.
+fn mounted_file_system(path: &Path) -> Option<u64> {
+    let existing = path.ancestors().find_map(|ancestor| ancestor.canonicalize().ok())?;
+    let above = swarm_sys::mount::list().ok()?.into_iter().filter(|mount| existing.starts_with(&mount.point));
+    let mount = above.max_by_key(|mount| mount.point.len())?;
+    let id = statvfs(&existing).ok()?.filesystem_id();
+    Some(fnv(format!("{id} {} {} {}", mount.kind, mount.point, mount.root).as_bytes()))
+}
+
 /// Includes the boot, because machines from one disk image have the same inodes.
 fn identity(metadata: &Metadata) -> Option<u64> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
@@ -113,10 +138,13 @@ mod tests {
     fn only_files_are_content() {
         let dir = tempfile::tempdir().unwrap();
         let (db, file) = (dir.path().join("db"), dir.path().join("db/base/1"));
-        assert_eq!(report(&db), PathReport::default());
+        let file_system = report(dir.path()).file_system;
+        assert_eq!(report(&db), PathReport { file_system, ..PathReport::default() });
+        assert!(report(&db).has_lost(file_system));
         fs::create_dir_all(db.join("base")).unwrap();
         let empty = report(&db);
         assert!(!empty.has_files && !empty.is_shared && empty.identity != report(dir.path()).identity);
+        assert!(!empty.has_lost(file_system) && empty.has_lost(report(Path::new("/proc")).file_system));
         fs::write(&file, "").unwrap();
         assert_eq!(report(&db), PathReport { has_files: true, ..empty });
         assert!(!report(&file).has_files);
@@ -140,7 +168,11 @@ mod tests {
         let socket = dir.path().join("agent");
         let _listener = UnixListener::bind(&socket).unwrap();
         for path in [&socket, Path::new("/dev/null")] {
-            assert!(matches!(report(path), PathReport { has_files: true, is_shared: true, .. }));
+            assert!(matches!(
+                report(path),
+                PathReport { has_files: true, is_shared: true, is_volatile: true, .. }
+            ));
         }
+        assert!(report(Path::new("/dev/shm/missing")).is_volatile);
     }
 }

@@ -3,6 +3,7 @@
 //! A node cannot know whether an order is stale or wrong. So a deletion needs a [`Reason`], and all other data that is in the way
 //! is kept as the volume `NAME.before-TIME` (`replace.rs`).
 
+mod carry;
 mod replace;
 
 use std::fs;

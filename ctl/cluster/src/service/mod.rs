@@ -102,13 +102,15 @@ pub async fn list(client: &Client) -> Outcome<Vec<Service>> {
 /// A change of a service: an edited spec, or a return to the previous one.
 pub enum Change<'a> {
     Edit(&'a dyn Fn(&mut ServiceSpec) -> Result<(), String>),
+    /// An edit after which the tasks may lack the data of a mount.
+    EditMounts(&'a dyn Fn(&mut ServiceSpec) -> Result<(), String>),
     Rollback,
 }
 
 /// Returns a change of a service as a command of a dry run.
 async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Outcome<dry_run::Command> {
     let mut service = get(client, reference).await?;
-    if let Change::Edit(edit) = &change {
+    if let Change::Edit(edit) | Change::EditMounts(edit) = &change {
         edit(&mut service.spec).map_err(Failure::Refused)?;
     }
     let request = UpdateServiceRequest {
@@ -117,6 +119,7 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
         spec: Some((&service.spec).into()),
         rollback: matches!(change, Change::Rollback),
         rollback_to: 0,
+        start_empty: matches!(change, Change::EditMounts(_)),
     };
     Ok(dry_run::apply(vec![cluster_change::Change::UpdateService(request)]))
 }
@@ -139,7 +142,7 @@ pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Out
             return Err(Failure::Refused(text));
         }
         let mut spec = before.spec.clone();
-        if let Change::Edit(edit) = &change {
+        if let Change::Edit(edit) | Change::EditMounts(edit) = &change {
             edit(&mut spec).map_err(Failure::Refused)?;
         }
         let request = UpdateServiceRequest {
@@ -148,6 +151,7 @@ pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Out
             spec: Some((&spec).into()),
             rollback: matches!(change, Change::Rollback),
             rollback_to: 0,
+            start_empty: matches!(change, Change::EditMounts(_)),
         };
         match client.control().update_service(request).await.map_err(Failure::from) {
             Ok(answer) => {

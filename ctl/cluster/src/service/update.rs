@@ -34,6 +34,9 @@ pub struct Args {
     /// Store your registry credentials in the cluster, so that nodes can pull the image
     #[arg(long)]
     with_registry_auth: bool,
+    /// Accept that a mount with data is replaced by an empty one; the old data is kept
+    #[arg(long)]
+    start_empty: bool,
     /// Undo the last change of the service
     #[arg(long)]
     rollback: bool,
@@ -93,15 +96,19 @@ pub(crate) async fn run(mut args: Args, client: &Client) -> Outcome {
         }
         Ok(())
     };
+    let change = match args.start_empty || args.flags.only_removes_mounts() {
+        true => Change::EditMounts(&edit),
+        false => Change::Edit(&edit),
+    };
     let warn = |before: &str| {
         output::warnings(args.flags.image.as_ref().and_then(|image| looked.warning(image, before)).as_slice())
     };
     if args.dry_run {
         warn("");
-        let command = super::dry_command(client, &args.service, Change::Edit(&edit)).await?;
+        let command = super::dry_command(client, &args.service, change).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &args.service, Change::Edit(&edit)).await?;
+    let before = super::change(client, &args.service, change).await?;
     output::line(&args.service);
     warn(&before.spec.task.container.image);
     follow(client, &before, &args.wait, Wait::default()).await?;
@@ -154,10 +161,10 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
         Ok(())
     };
     if args.dry_run {
-        let command = super::dry_command(client, &id, Change::Edit(&edit)).await?;
+        let command = super::dry_command(client, &id, Change::EditMounts(&edit)).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &id, Change::Edit(&edit)).await?;
+    let before = super::change(client, &id, Change::EditMounts(&edit)).await?;
     output::line(&args.service);
     if !args.wait.quiet {
         // Only for their names: the update has begun.

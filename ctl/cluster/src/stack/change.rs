@@ -30,6 +30,16 @@ pub(super) fn request(
     ApplyRequest { changes, intent, ..ApplyRequest::default() }
 }
 
+/// Sets `start_empty` in all updates of a request.
+pub(super) fn starting_empty(mut request: ApplyRequest, is_allowed: bool) -> ApplyRequest {
+    for change in request.changes.iter_mut().filter_map(|one| one.change.as_mut()) {
+        if let Change::UpdateService(update) = change {
+            update.start_empty = is_allowed;
+        }
+    }
+    request
+}
+
 pub(super) fn intent(stack: &str, action: Action, number: u64) -> StackIntent {
     StackIntent { stack: stack.to_owned(), action: action.into(), number, ..StackIntent::default() }
 }
@@ -64,6 +74,7 @@ pub(super) fn wire(step: &Step) -> Change {
                 spec: Some(with_names(new)),
                 rollback: false,
                 rollback_to: 0,
+                start_empty: false,
             })
         }
         Step::RemoveService(service) => {

@@ -43,6 +43,9 @@ pub struct Args {
     /// Remove services, networks, secrets and configs of the stack that are no longer in its files; volumes and what a rollback needs are kept
     #[arg(long)]
     prune: bool,
+    /// Accept that a mount with data is removed, or replaced by an empty one; the old data is kept
+    #[arg(long)]
+    start_empty: bool,
     /// Query the registry to resolve image tags to digests: always, only for changed images, or never
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = Resolve::Always)]
     resolve_image: Resolve,
@@ -161,7 +164,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
             "{kept}\nNo service was changed. Try again, or use --resolve-image changed."
         )));
     }
-    let request = prepared.request();
+    let request = prepared.request().map(|request| change::starting_empty(request, args.start_empty));
     let answer = match request.clone() {
         Some(request) => change::submit(client, ApplyRequest { dry_run: args.dry_run, ..request }).await?,
         None => Default::default(),

@@ -129,6 +129,7 @@ fn wire(step: &Return<'_>) -> Change {
     match step {
         Return::RollBack(service) | Return::Restore(service, _) => {
             Change::UpdateService(UpdateServiceRequest {
+                start_empty: false,
                 service_id: service.id.to_string(),
                 version: service.meta.version,
                 spec: None,

@@ -237,6 +237,7 @@ impl BindOptions {
             recursive: !self.non_recursive,
             writable_below: self.read_only_non_recursive,
             make_source: self.create_mountpoint,
+            follow: Follow::parse(&self.follow).unwrap_or_default(),
         })
     }
 }

@@ -165,6 +165,8 @@ sparse! {
         non_recursive: bool,
         read_only_non_recursive: bool,
         create_mountpoint: bool,
+        /// Field that Docker lacks: `require` or `prefer`.
+        follow: String,
     }
 
     /// Options of a volume's mount.

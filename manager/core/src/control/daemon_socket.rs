@@ -70,6 +70,7 @@ mod tests {
             recursive: true,
             writable_below: false,
             make_source: false,
+            follow: Default::default(),
         };
         let mount = Mount { kind, source: source.into(), target: "/var/run/docker.sock".into(), read_only };
         let spec = service("proxy").with(|spec, task| {

@@ -52,7 +52,15 @@ pub(super) fn create_with_prefix(
         let pending = pre_deploy::control::first(&spec, draft.now());
         // Only a later deploy of a stack has an earlier state that depends on the result.
         let is_unproven = spec.revision() > 1 && !spec.mode.is_job() && spec.schedule.is_none();
-        let mut service = Service { id, spec, spec_version: 1, pending, is_unproven, ..Service::default() };
+        let mut service = Service {
+            id,
+            spec,
+            spec_version: 1,
+            pending,
+            is_unproven,
+            follows_changes: true,
+            ..Service::default()
+        };
         release::hold_from(&mut service, draft.now());
         draft.put_service(service);
         Ok(id)
@@ -88,6 +96,7 @@ pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, mut spec: Service
 /// Gives the service an admitted spec, or makes that its pending release.
 fn replace(draft: &mut Draft, mut service: Service, spec: ServiceSpec) -> Result<(), Denied> {
     let is_first = service.is_unreleased();
+    service.follows_changes |= !service.spec.task.is_same_release(&spec.task);
     if pre_deploy::control::defer(draft, &mut service, &spec, draft.now())? {
         draft.put_service(service);
         return Ok(());

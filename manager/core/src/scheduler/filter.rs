@@ -71,7 +71,7 @@ pub enum FilterReason {
     Volume(String),
     /// The data of this volume is being moved from one node to another.
     VolumeMoves(String),
-    /// The files that the slot has written at this path are on another node.
+    /// The node lacks the files that the task needs at this path.
     Directory(String),
     /// Too few generic resources of this kind are free.
     Generic(String),

@@ -95,6 +95,7 @@ fn deploy(
         return apply_without_record(draft, commands, &intent.stack, ctx);
     }
     let before = View::clone(draft);
+    writer::check_leftovers(&before, commands, intent)?;
     let mut stack = record::begin(&before, intent, commands, draft.now());
     stack.declared = intent.declared.clone().unwrap_or(stack.declared);
     let is_open = stack.open_deploy().is_some();

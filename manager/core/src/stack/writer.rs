@@ -1,9 +1,9 @@
-//! Writers: lets a service wait for the one whose volume or directory it takes over.
+//! Writers: lets a service wait for the one whose volume or directory it takes over, and refuses it if that one stays.
 //!
 //! Reads:   services before and after a transaction; the tasks of earlier writers.
 //! Writes:  Service.earlier_writers.
 //! Never:   orders services that shared their data before, or that both stay in a deploy.
-//! Start:   [`order`], [`is_writing`].
+//! Start:   [`check_leftovers`], [`order`], [`is_writing`].
 //!
 //! A node orders its own tasks (`worker/core/src/writer.rs`). It cannot do that for a volume on a file server, for a
 //! pre-deploy step, or for a writer that a rollback has yet to stop.
@@ -15,11 +15,15 @@ use swarm_types::id::ServiceId;
 use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::writer::{EarlierWriter, taken_over, writes_to};
+use swarm_types::volume::directory::{DirectoryCopy, Origin};
 
+use super::control::Intent;
+use super::services_of;
 use crate::control::apply::{Command, spec_of};
-use crate::control::resolve;
+use crate::control::{Denied, resolve};
 use crate::service::pre_deploy::is_alive;
 use crate::store::{Draft, View};
+use crate::volume::directory::may_have_changed;
 
 /// Returns the spec with which a service has tasks.
 fn running_spec(service: &Service) -> Option<&ServiceSpec> {
@@ -39,6 +43,48 @@ pub(super) fn replaced<'a>(
         })
     };
     removed.filter(is_replaced).map(|giver| giver.id).collect()
+}
+
+/// Refuses a deploy that gives the data of a service a second writer, although that service has left the files. `view`: the
+/// state before it.
+///
+/// # Errors
+/// Fails unless the commands remove such a service.
+pub(super) fn check_leftovers(view: &View, commands: &[Command], intent: &Intent) -> Result<(), Denied> {
+    let removes = |command: &Command, id: ServiceId| matches!(command, Command::RemoveService(name) if resolve::service(view, name).is_ok_and(|one| one.id == id));
+    let is_leftover = |service: &&Arc<Service>| {
+        let is_named = |name: &String| name.eq_ignore_ascii_case(&service.spec.annotations.name);
+        let runs = view.tasks_of_service(&service.id).any(|task| task.is_wanted() && task.is_live());
+        (runs || service.is_scheduled())
+            && !intent.services.iter().any(is_named)
+            && !commands.iter().any(|command| removes(command, service.id))
+    };
+    for giver in services_of(view, &intent.stack).filter(is_leftover) {
+        let mut spec = giver.spec.clone();
+        Arc::make_mut(&mut spec.task).container.mounts.retain(|mount| !mount.is_cache());
+        for new in commands.iter().filter_map(spec_of).map(|named| &named.spec) {
+            let old = view.service_by_name(&new.annotations.name).and_then(|old| running_spec(old));
+            if let Some(place) =
+                taken_over(&spec, old, new).into_iter().find(|place| holds_data(view, giver, place))
+            {
+                let (giver, taker) = (&spec.annotations.name, &new.annotations.name);
+                return Err(Denied::Precondition(format!(
+                    "service {taker} would write to {place} beside service {giver}, which is no longer in the files: add \
+                     --prune to replace that service. If they can share the data, deploy files that have both"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// False for a directory that is in memory, or whose files the service only reads, such as `/etc/localtime`.
+fn holds_data(view: &View, service: &Service, place: &str) -> bool {
+    let is_harmless = |copy: &DirectoryCopy| {
+        copy.report.is_volatile || copy.origin == Origin::Provided && !may_have_changed(view, service, place)
+    };
+    let mut nodes = view.tasks_of_service(&service.id).filter_map(|task| view.node(&task.node)).peekable();
+    nodes.peek().is_none() || !nodes.all(|node| node.directories.get(place).is_some_and(is_harmless))
 }
 
 /// Lets the new writers in a draft, and its pre-deploy steps, wait for the services that the commands have removed. A service

@@ -3,14 +3,14 @@
 //! Reads:   tasks, with the paths that their nodes report; services.
 //! Writes:  nothing.
 //! Never:   denies a service.
-//! Start:   [`warnings`].
+//! Start:   [`of_service`], [`of_volume`].
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use swarm_types::container::volume::innermost;
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::ServiceId;
-use swarm_types::service::ServiceSpec;
 use swarm_types::task::volume::Owner;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::template;
@@ -32,8 +32,8 @@ fn unmounted<'a>(
     paths: &'a [String],
 ) -> impl Iterator<Item = (&'a String, Option<&'a Mount>)> {
     paths.iter().filter_map(|path| {
-        let above = spec.container.mounts.iter().filter(|mount| absolute(path).starts_with(&mount.target));
-        let mount = above.max_by_key(|mount| Path::new(&mount.target).components().count());
+        let mounts = spec.container.mounts.iter().map(|mount| (mount.target.as_str(), mount));
+        let mount = innermost(mounts, path).map(|(_, mount)| mount);
         mount.is_none_or(|mount| absolute(path) != Path::new(&mount.target)).then_some((path, mount))
     })
 }
@@ -53,29 +53,15 @@ fn hiding<'a>(spec: &'a TaskSpec, paths: &'a [String]) -> impl Iterator<Item = (
     unmounted(spec, paths).filter_map(move |(path, mount)| Some((path, mount.filter(is_for_data)?)))
 }
 
-fn text(service: &str, path: &str, Mount { source, target, .. }: &Mount) -> String {
+fn text(service: &str, path: &str, Mount { source, .. }: &Mount) -> String {
     format!(
-        "service {service} keeps {path} in an anonymous volume that its image declares, not in volume {source}. That data \
-         is not backed up, and is lost when the task is replaced: copy it out, and mount {source} at {path} instead of \
-         {target}"
+        "service {service} keeps {path} in an anonymous volume that its image declares, not in volume {source}, so that \
+         data is not backed up. If the image has no files there, `swarmctl service restart {service}` moves it into \
+         {source}. Otherwise it is lost when the task is replaced: copy it out, and mount a volume at {path}"
     )
 }
 
-/// Returns a warning for each of the image's volumes, `paths`, that is below a named volume of the service.
-pub fn warnings(spec: &ServiceSpec, paths: &[String]) -> Vec<String> {
-    hiding(&spec.task, paths).map(|(path, mount)| text(&spec.annotations.name, path, mount)).collect()
-}
-
-/// Returns the volumes of the image in a spec, if a task of the service runs it.
-pub fn known_paths<'a>(view: &'a View, spec: &ServiceSpec) -> Option<&'a [String]> {
-    let service = view.service_by_name(&spec.annotations.name)?;
-    let same = view
-        .tasks_of_service(&service.id)
-        .filter(|task| task.is_wanted() && task.spec.container.image == spec.task.container.image);
-    same.map(|task| reported(task)).find(|paths| !paths.is_empty())
-}
-
-/// Returns the [`warnings`] for the running tasks of a service.
+/// Returns a warning for each anonymous volume of a service's tasks that is below a named volume.
 pub fn of_service(view: &View, id: &ServiceId) -> Vec<String> {
     let mut all = BTreeSet::new();
     for task in view.tasks_of_service(id).filter(|task| task.is_wanted()) {
@@ -85,7 +71,7 @@ pub fn of_service(view: &View, id: &ServiceId) -> Vec<String> {
     all.into_iter().collect()
 }
 
-/// Returns the [`warnings`] for a volume, by its running tasks.
+/// Returns the same warnings for a volume, by its running tasks.
 pub fn of_volume(view: &View, name: &str) -> Vec<String> {
     let mut all = BTreeSet::new();
     for task in users(view, name) {

@@ -13,9 +13,9 @@ pub mod homes;
 pub(crate) mod needs;
 pub mod survey;
 
-use swarm_types::service::Mode;
+use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
-use swarm_types::volume::directory::{Directory, Home, Replica};
+use swarm_types::volume::directory::{Directory, Home, Replica, has_changed};
 
 use crate::store::View;
 
@@ -51,7 +51,7 @@ impl Replicas {
     }
 }
 
-fn stored<'a>(view: &'a View, path: &str) -> Option<&'a Directory> {
+pub(super) fn stored<'a>(view: &'a View, path: &str) -> Option<&'a Directory> {
     view.cluster()?.directories.get(path)
 }
 
@@ -65,6 +65,14 @@ fn home<'a>(view: &'a View, task: &Task, path: &str) -> Option<&'a Home> {
     let of_only = homes.get(&replica(task, Replica::ONLY));
     let is_alone = matches!(Replicas::of(view, task), Replicas::Zero | Replicas::One);
     of_only.filter(|_| is_alone).or_else(|| homes.get(&replica(task, task.slot)))
+}
+
+/// False if it is known that no task of a service has written to a path.
+pub(crate) fn may_have_changed(view: &View, service: &Service, path: &str) -> bool {
+    let mut homes = stored(view, path).into_iter().flat_map(|directory| &directory.homes);
+    !service.follows_changes
+        || homes.any(|(replica, home)| replica.service == service.spec.annotations.name && home.has_changed)
+        || view.tasks_of_service(&service.id).any(|task| has_changed(task, path))
 }
 
 #[cfg(test)]

@@ -21,27 +21,28 @@ use super::stack;
 use crate::call::status::malformed;
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
-use crate::volume::{anonymous, stack_data};
+use crate::volume::{replacement, stack_data};
 
 pub(super) async fn all(shared: &Shared, request: v1::ApplyRequest) -> Result<v1::ApplyResponse, Status> {
     shared.barrier().await?;
     let is_dry_run = request.dry_run;
+    let exempt = replacement::exempt(&request);
     let request = decode(shared, request)?;
     let commands = &request.commands;
-    let of_images = anonymous::of_commands(shared, commands).await;
+    let of_mounts = replacement::check_all(shared, &request, &exempt).await?;
     if is_dry_run {
         return stack_data::try_out(shared, |draft, context| {
             let applied = apply(draft, &request, context)?;
             let access_warnings = access::exposure_warnings(draft);
             Ok(v1::ApplyResponse {
                 access_warnings,
-                ..answer(applied, draft, commands, [change_warnings(draft), of_images.clone()].concat())
+                ..answer(applied, draft, commands, [change_warnings(draft), of_mounts.clone()].concat())
             })
         });
     }
     let ((applied, warnings), access_warnings) = Box::pin(stack_data::deploy(shared, &request)).await?;
     tracing::info!(changes = applied.iter().filter(|applied| applied.changed).count(), "changes applied");
-    let warnings = [warnings, of_images].concat();
+    let warnings = [warnings, of_mounts].concat();
     Ok(v1::ApplyResponse { access_warnings, ..answer(applied, &shared.state.view(), commands, warnings) })
 }
 

@@ -30,6 +30,7 @@ use crate::call::user_rights;
 use crate::node;
 use crate::shared::Shared;
 use crate::volume::backup::{CheckedRestore, check_restore};
+use crate::volume::replacement;
 
 /// Time after which a dry run returns the steps so far.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -53,11 +54,18 @@ pub(super) async fn run(
     check_rights(&request)?;
     let request = request.into_inner();
     shared.barrier().await?;
-    let (mut commands, mut of_images) = (Vec::new(), Vec::new());
+    let (mut commands, mut of_mounts) = (Vec::new(), Vec::new());
     for command in request.commands {
+        let exempt = match &command.command {
+            Some(Wire::Apply(request)) => replacement::exempt(request),
+            _ => Vec::new(),
+        };
         let command = Box::pin(check(shared, command)).await?;
-        if let Command::Apply(changes) = &command {
-            of_images.extend(crate::volume::anonymous::of_commands(shared, &changes.commands).await);
+        // Later commands may depend on earlier ones, which the check does not run.
+        if let Command::Apply(changes) = &command
+            && commands.is_empty()
+        {
+            of_mounts = replacement::check_all(shared, changes, &exempt).await?;
         }
         commands.push(command);
     }
@@ -72,7 +80,7 @@ pub(super) async fn run(
         simulate(DryRun::new(view, now, seed), commands, &caller, may_continue)
     };
     let mut response = on_thread(shared, work).await??;
-    response.warnings.extend(of_images);
+    response.warnings.extend(of_mounts);
     Ok(response)
 }
 

@@ -21,7 +21,7 @@ use tonic::Status;
 use crate::call::status::{denied, malformed};
 use crate::domain::certificate::check_own;
 use crate::shared::Shared;
-use crate::volume::anonymous;
+use crate::volume::replacement;
 
 /// Returns the service with that name or id.
 pub(super) fn resolve<'a>(view: &'a View, reference: &'a str) -> Result<&'a Arc<Service>, Status> {
@@ -56,9 +56,7 @@ pub(super) async fn create(
     let view = shared.state.view();
     // The stored spec also contains what the managers have chosen, such as ports.
     let stored = view.service(&id).map_or(&spec, |service| &service.spec);
-    let warnings =
-        [control::admission::warnings(&view, stored), changed, anonymous::warnings(shared, stored).await]
-            .concat();
+    let warnings = [control::admission::warnings(&view, stored), changed].concat();
     Ok(v1::CreateServiceResponse { service_id: id.to_string(), warnings })
 }
 
@@ -83,10 +81,18 @@ pub(super) async fn update(
         check_sender(&shared.state.view(), &id, request.spec.as_ref())?;
         let spec = spec_in(request.spec)?;
         check_own(shared, &spec.certificates)?;
+        let update = |draft: &mut Draft| control::service::update(draft, &id, version, spec.clone());
+        let is_checked =
+            !request.start_empty && volume::replacement::is_possible(&shared.state.view(), &id, &spec);
+        let of_mounts =
+            Box::pin(replacement::check(shared, is_checked.then_some(id).as_slice(), |draft, _| {
+                update(draft)
+            }))
+            .await?;
         shared
             .write(|draft, _| {
-                control::service::update(draft, &id, version, spec.clone())?;
-                Ok(warnings_about(draft, &id))
+                update(draft)?;
+                Ok([warnings_about(draft, &id), of_mounts.clone()].concat())
             })
             .await?
     };
@@ -96,9 +102,7 @@ pub(super) async fn update(
     let mut warnings =
         service.map(|s| control::admission::warnings(&view, s.newest_spec())).unwrap_or_default();
     warnings.extend(closed);
-    if let Some(service) = service {
-        warnings.extend(anonymous::warnings(shared, service.newest_spec()).await);
-    }
+
     Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings })
 }
 

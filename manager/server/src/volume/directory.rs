@@ -10,6 +10,7 @@ use swarm_manager_core::volume::directory::choice;
 use swarm_manager_core::volume::directory::survey::{Reports, Survey, is_unplaced};
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
+use swarm_types::task::Task;
 use swarm_types::volume::directory::normalize;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{sleep, timeout};
@@ -23,7 +24,7 @@ use crate::shared::Shared;
 const PERIOD: Duration = Duration::from_secs(5);
 /// Shortest time between two surveys.
 const PAUSE: Duration = Duration::from_millis(100);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs the surveys that are due, while this manager leads. Never returns.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -35,19 +36,24 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             tracing::info!(error = e.message(), "reports on directories are not stored yet, will retry");
         }
         sleep(PAUSE).await;
-        let _due = timeout(PERIOD, until_task_waits(notifications)).await;
+        let _due = timeout(PERIOD, until_task_needs_reports(notifications)).await;
     }
 }
 
 /// Also returns if notifications were lost.
-async fn until_task_waits(mut notifications: Receiver<Notification>) {
+async fn until_task_needs_reports(mut notifications: Receiver<Notification>) {
     while let Ok(notification) = notifications.recv().await {
         if let Notification::Committed(event) = notification
-            && matches!(event.now(), Some(Object::Task(task)) if is_unplaced(task))
+            && matches!(event.now(), Some(Object::Task(task)) if is_unplaced(task) || has_written(task))
         {
             return;
         }
     }
+}
+
+/// True if a task may have filled a directory.
+fn has_written(task: &Task) -> bool {
+    task.status.container.as_ref().is_some_and(|container| !container.changed_mounts.is_empty())
 }
 
 async fn conduct(shared: &Shared, survey: &Survey) -> Result<(), Status> {
@@ -67,7 +73,7 @@ async fn conduct(shared: &Shared, survey: &Survey) -> Result<(), Status> {
     written.await
 }
 
-async fn reports_of(shared: &Shared, node: NodeId, paths: Vec<String>) -> Result<Reports, Status> {
+pub(super) async fn reports_of(shared: &Shared, node: NodeId, paths: Vec<String>) -> Result<Reports, Status> {
     let answer = shared.node_api(node).await?.survey_paths(v1::SurveyPathsRequest { paths }).await?;
     Ok(answer.into_inner().reports.into_iter().map(|(path, report)| (path, report.into())).collect())
 }
@@ -93,5 +99,14 @@ pub(crate) async fn choose(
     conduct(shared, &Survey::of_path(&view, &path)).await?;
     shared.write(|draft, _| choice::choose(draft, &path, node)).await?;
     tracing::info!(path, node.name = request.node, "directory selected for its tasks");
-    Ok(v1::UseVolumeResponse::default())
+    let is_used = view
+        .cluster()
+        .and_then(|cluster| cluster.directories.get(&path))
+        .is_some_and(|known| !known.homes.is_empty());
+    let notice = if is_used {
+        String::new()
+    } else {
+        format!("no task has used {path} yet: the first one may start empty")
+    };
+    Ok(v1::UseVolumeResponse { notice })
 }

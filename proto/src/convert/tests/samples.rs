@@ -87,7 +87,13 @@ pub(super) fn full_spec() -> TaskSpec {
     swarm_types::testing::set_all(c);
     c.log = LogDriver { name: "syslog".into(), options: [("tag".into(), "x".into())].into() };
     let propagation = Propagation::RSlave;
-    let bind = MountKind::Bind { propagation, recursive: false, writable_below: true, make_source: true };
+    let bind = MountKind::Bind {
+        propagation,
+        recursive: false,
+        writable_below: true,
+        make_source: true,
+        follow: swarm_types::container::Follow::Prefer,
+    };
     let tmpfs = MountKind::Tmpfs { size_bytes: 5, mode: 0o700, options: vec!["exec".into()] };
     c.mounts = vec![
         Mount { kind: bind, source: "/a".into(), target: "/b".into(), read_only: true },
@@ -337,6 +343,7 @@ pub(super) fn full_task() -> Task {
     let routes =
         [Route::Port { protocol: Protocol::Udp, published: 53 }, Route::Domain("a.example/api".into())];
     let ports = DeclaredPorts { routes: routes.into(), exposed: [443].into() };
+    task.filled_directories = [("/srv".into(), 9)].into();
     task.awaited = Some(Box::new(AwaitedPorts { ports: ports.clone(), is_required: true }));
     task.status = TaskStatus {
         state: TaskState::Failed,
@@ -375,6 +382,7 @@ pub(super) fn full_task() -> Task {
             exposed: vec![80, 443],
             listening: Some(Box::new(Listening { is_open: true, ports })),
             image_volumes: vec!["/data".into()],
+            changed_mounts: vec!["/srv".into()],
         }),
     };
     task.attachments = vec![Attachment {
@@ -408,6 +416,7 @@ pub(super) fn full_service() -> Service {
         id: "s".into(),
         spec_version: 9,
         is_unproven: true,
+        follows_changes: true,
         is_previous_unproven: true,
         is_repeated: true,
         release: Some(swarm_types::service::release::Release {
@@ -511,9 +520,18 @@ pub(super) fn full_node() -> Node {
     node.description.disk_error = "I/O error".into();
     node.description.disk_pressure = "0 MB of 40 MB free".into();
     node.description.host_reserve.memory_bytes = 1 << 29;
-    let report = directory::PathReport { has_files: true, is_shared: true, identity: 7 };
-    node.directories =
-        [("/srv".into(), directory::DirectoryCopy { report, origin: directory::Origin::Copied })].into();
+    let report = directory::PathReport {
+        has_files: true,
+        is_shared: true,
+        identity: 7,
+        is_volatile: true,
+        file_system: 8,
+    };
+    node.directories = [(
+        "/srv".into(),
+        directory::DirectoryCopy { report, origin: directory::Origin::Copied, filled_on: 9 },
+    )]
+    .into();
     node.outdated_tags = [("web:1".into(), "sha256:aa".into())].into();
     node.description.generic = [("gpu".into(), 4)].into();
     node.description.named_resources = [NamedResource { kind: "gpu".into(), name: "GPU-1".into() }].into();
@@ -581,9 +599,15 @@ pub(super) fn full_alerts() -> Alerts {
 
 pub(super) fn full_directory() -> directory::Directory {
     let replica = |slot| directory::Replica { service: "db".into(), slot };
-    let home = |node| directory::Home { node, node_name: "w1".into(), since: Timestamp(2), is_written: true };
+    let home = |node| directory::Home {
+        node,
+        node_name: "w1".into(),
+        since: Timestamp(2),
+        is_written: true,
+        has_changed: true,
+    };
     let homes = [(replica(1), home(Some("n".into()))), (replica(2), home(None))].into();
-    directory::Directory { surveyed_at: Timestamp(3), homes }
+    directory::Directory { surveyed_at: Timestamp(3), homes, may_start_empty: true }
 }
 
 pub(super) fn full_rebalancing() -> swarm_types::cluster::rebalancing::Rebalancing {

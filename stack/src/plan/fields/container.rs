@@ -163,11 +163,12 @@ fn mount(mount: &Mount) -> String {
     let mut add = |is_given: bool, text: String| words.extend(is_given.then_some(text));
     add(mount.read_only, "read-only".into());
     match &mount.kind {
-        MountKind::Bind { propagation, recursive, writable_below, make_source } => {
+        MountKind::Bind { propagation, recursive, writable_below, make_source, follow } => {
             add(*propagation != Propagation::default(), propagation.as_str().into());
             add(!recursive, "non-recursive".into());
             add(*writable_below, "writable-below".into());
             add(*make_source, "create_host_path".into());
+            add(!follow.as_str().is_empty(), format!("x-follow={}", follow.as_str()));
         }
         MountKind::Tmpfs { size_bytes, mode, options } => {
             add(true, "tmpfs".into());

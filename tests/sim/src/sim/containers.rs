@@ -23,6 +23,8 @@ pub struct Container {
     pub image: String,
     /// Last result of its health check, if it has one.
     pub health: Option<HealthStatus>,
+    /// Targets of its writable bind mounts, to which it writes at once.
+    written: Vec<String>,
 }
 
 impl Container {
@@ -38,6 +40,8 @@ impl Container {
 pub struct Containers {
     pub all: BTreeMap<TaskId, Container>,
     images: BTreeSet<String>,
+    /// Targets of the writable bind mounts of tasks that are being prepared.
+    pub watched: BTreeMap<TaskId, Vec<String>>,
     /// Tasks with the volume that one service has [for itself](super::workload::OWN).
     pub writers: BTreeSet<TaskId>,
     /// Named resources of the tasks that have some.
@@ -178,7 +182,13 @@ impl Containers {
             return failed(false, format!("No such image: {image}"));
         }
         self.images.insert(image.to_owned());
-        let new = Container { state: FoundState::Created, starts: 0, image: image.to_owned(), health: None };
+        let new = Container {
+            state: FoundState::Created,
+            starts: 0,
+            image: image.to_owned(),
+            health: None,
+            written: self.watched.remove(&task).unwrap_or_default(),
+        };
         self.all.entry(task).or_insert(new);
         Outcome::Done
     }
@@ -282,6 +292,7 @@ fn status(task: TaskId, container: &Container) -> ContainerStatus {
         pid: if container.state == FoundState::Running { 100 } else { 0 },
         health: container.health.clone(),
         image_volumes: Vec::from_iter(declares_volume(&container.image).then(|| "/cache".to_owned())),
+        changed_mounts: container.written.clone(),
         ..ContainerStatus::default()
     }
 }

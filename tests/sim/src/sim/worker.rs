@@ -11,6 +11,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
+use swarm_types::volume::directory::is_watched;
 use swarm_worker_core::agent::{Agent, Effect, Input, LostReason};
 use swarm_worker_core::backoff::PATIENCE;
 use swarm_worker_core::observed::{Exit, FoundState};
@@ -469,6 +470,10 @@ impl Sim {
         let worker = &mut self.hosts[host].worker;
         if task.spec.container.mounts.iter().any(|mount| mount.source == OWN) {
             worker.containers.writers.insert(task.id);
+        }
+        let mounts = task.spec.container.mounts.iter().filter(|mount| is_watched(mount));
+        if op == Op::Prepare {
+            worker.containers.watched.insert(task.id, mounts.map(|mount| mount.target.clone()).collect());
         }
         if !task.named_resources.is_empty() {
             worker.containers.named_resources.insert(task.id, task.named_resources.clone());

@@ -62,6 +62,43 @@ fn tasks_stay_with_the_data_from_before_the_upgrade() {
     });
 }
 
+/// One task is replaced by the new daemon, and one has ended before that starts.
+#[test]
+fn data_in_anonymous_volumes_is_carried_into_the_mounts() {
+    with_previous_release(|programs| {
+        install(&programs.old(), &programs.of("m1"));
+        let mut h = programs.hosts(0, programs.old().join("swarmctl"));
+        let dir = h.scratch().join("db");
+        std::fs::create_dir(&dir).unwrap();
+        std::fs::write(dir.join("Dockerfile"), crate::anonymous_volumes::DOCKERFILE).unwrap();
+        h.ok("m1", &format!("image build -q -t db:17 {}", dir.display()));
+        let bind = format!("type=bind,src={}/bound,bind-create-src", dir.display());
+        for (name, source) in [("named", "src=data"), ("bound", &bind)] {
+            let flags = "-q --no-resolve-image --stop-grace-period 0s --restart-delay 100ms";
+            h.ok("m1", &format!("service create {flags} --name {name} --mount {source},dst=/db db:17"));
+            h.ok("m1", &format!("exec {name} touch /db/empty/outdated"));
+            h.ok("m1", &format!("service restart -q {name}"));
+            h.ok("m1", &format!("exec -u 70 {name} touch /db/empty/rows"));
+        }
+        let ended = h.running("m1", "bound").remove(0).id;
+        let pid = h.ok("m1", &format!("inspect --format {{{{.Status.ContainerStatus.PID}}}} {ended}"));
+        install(&programs.new, &programs.of("m1"));
+        stop(&h, "m1");
+        assert_eq!(h.sh("m1", &format!("kill -9 {pid}")).code, 0);
+        h.cluster.start("m1").unwrap();
+        h.use_swarmctl(programs.new.join("swarmctl"));
+        until("the task is reachable", || h.ctl("m1", "exec named true").code == 0);
+        h.ok("m1", "service restart -q named");
+        until("the ended task is replaced", || h.running("m1", "bound").iter().any(|task| task.id != ended));
+        for name in ["named", "bound"] {
+            h.ok("m1", &format!("service restart -q {name}"));
+            assert_eq!(h.ok("m1", &format!("exec {name} ls /db/empty")).trim(), "rows", "{name}");
+            h.ok("m1", &format!("exec -u 70 {name} touch /db/empty/more"));
+        }
+        h.end();
+    });
+}
+
 fn check_backups(h: &Hosts, deploy: &str) {
     let obstacle = "volume app_keys is not backed up until a backup target is set";
     let (deployed, checked) = (h.ctl("m1", deploy), h.ctl("m1", "check --format json"));

@@ -227,6 +227,10 @@ impl Executor for FakeExecutor {
         None
     }
 
+    fn changed_mounts(&self, _: TaskId) -> Vec<String> {
+        Vec::new()
+    }
+
     fn listening(&self, _: &Task) -> Option<Listening> {
         None
     }

@@ -15,7 +15,13 @@ fn volume(source: &str) -> Mount {
 
 fn folder(source: &str) -> Mount {
     let propagation = Propagation::default();
-    let kind = MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: false };
+    let kind = MountKind::Bind {
+        propagation,
+        recursive: true,
+        writable_below: false,
+        make_source: false,
+        follow: Default::default(),
+    };
     Mount { kind, ..volume(source) }
 }
 

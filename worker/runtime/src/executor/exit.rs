@@ -18,6 +18,7 @@ impl RuntimeExecutor {
             killed_after: None,
             health: None,
             at: Timestamp(exit.finished_at_ms),
+            changed_mounts: Vec::new(),
         }
     }
 

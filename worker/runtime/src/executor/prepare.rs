@@ -2,6 +2,7 @@
 
 use swarm_types::container::MountKind;
 use swarm_types::task::Task;
+use swarm_types::volume::directory::is_watched;
 use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::image_config::{Process, merge};
 use swarm_worker_executor::{ExecError, Missing};
@@ -12,7 +13,7 @@ use swarm_worker_volume::path_check::PathState;
 use super::config::{config, image_config};
 use super::log_target::{self, Origin};
 use super::work::Operation;
-use super::{RuntimeExecutor, fatal, isolation, lease, networks, temporary};
+use super::{RuntimeExecutor, fatal, image_volume, isolation, lease, networks, temporary};
 use crate::container::{Cause, Containers, CreateError, State};
 use crate::user_namespace::allow_tun;
 
@@ -47,9 +48,13 @@ impl RuntimeExecutor {
             std::sync::Arc::make_mut(&mut plan.spec).standalone.isolation.cdi_devices.extend(devices);
         }
         self.find_docker_socket(&mut plan);
+        Box::pin(self.check_filled(task)).await?;
         self.check_sources(&plan).await?;
         let shared = networks::share(&self.containers, &mut plan)?;
-        let wanted = image_config(&image);
+        let mut wanted = image_config(&image);
+        let image_directories =
+            image_volume::in_mounts(&image, &plan.mounts).filter(|_| !task.is_standalone());
+        wanted.volumes.retain(|path| !image_directories.iter().flatten().any(|own| own == path));
         let process = merge(&plan, &wanted).map_err(fatal)?;
         let log_target = self.log_target(task, &plan, &process, &image).map_err(ExecError::Fatal)?;
         let data = self.data.make(task, &self.facts(), &process.env)?;
@@ -67,6 +72,9 @@ impl RuntimeExecutor {
         (config.console, config.log_target) = (task.is_standalone(), log_target);
         if !task.is_standalone() {
             lease::apply(&plan.mounts, &mut config);
+            config.image_directories = image_directories;
+            let watched = task.spec.container.mounts.iter().filter(|mount| is_watched(mount));
+            config.watched_mounts = watched.map(|mount| mount.target.clone()).collect();
         }
         let kernel_limits = containers.kernel_limits(&task.spec.standalone.kernel_limits);
         config.limits.files = kernel_limits.map_err(ExecError::Fatal)?.0;

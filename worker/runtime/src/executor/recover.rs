@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_types::id::TaskId;
-use swarm_worker_executor::{ExecError, Found, FoundState};
+use swarm_worker_executor::{ExecError, Found, FoundState, VolumeService};
 
 use super::exit::status;
 use super::{RuntimeExecutor, temporary};
@@ -26,6 +26,12 @@ impl RuntimeExecutor {
         self.etc_files.keep_only(&ids).map_err(temporary)?;
         self.data.keep_only(&ids).map_err(temporary)?;
         self.ranges.keep_only(&ids).map_err(temporary)?;
+        for id in found.iter().filter(|one| matches!(one.state, State::Exited(_))).map(|one| &one.id) {
+            if let Err(error) = Box::pin(self.carry_over(id)).await {
+                tracing::error!(task.id = id, %error, "anonymous volumes cannot be moved into their mounts, and are kept");
+                self.volumes.keep(TaskId::new(id))?;
+            }
+        }
         let owners = ids.clone();
         self.volumes.blocking(move |volumes| volumes.keep_only(&owners)).await?;
         for owner in self.images.store.leases().into_keys().filter(|o| !ids.contains(o)) {
@@ -83,7 +89,8 @@ impl RuntimeExecutor {
         found.container.security = self.security_labels(id.as_str());
         (found.container.ports, found.container.attachments) = (links.ports, links.given);
         found.container.exposed = self.exposed(id.as_str());
-        found.container.image_volumes = self.images.volumes_of(id.as_str());
+        found.container.image_volumes = self.image_volumes(id.as_str());
+        found.container.changed_mounts = self.changed_mounts(id.as_str());
         found.container.without_userns = self.without_userns(id.as_str());
         (id, found)
     }

@@ -66,6 +66,7 @@ impl RuntimeExecutor {
         let Some(exit) = self.containers.stop(task.as_str(), signal, grace).await? else {
             return Ok(Exit::default());
         };
+        Box::pin(self.carry_over(task.as_str())).await?;
         self.volumes.note_end(task.as_str(), exit.finished_at_ms);
         Ok(self.exit(&exit))
     }

@@ -103,7 +103,7 @@ impl RuntimeExecutor {
         };
         let (ports, attachments) = self.networks.started(task.id);
         let (exposed, without_userns) = (self.exposed(&id), self.without_userns(&id));
-        let image_volumes = self.images.volumes_of(&id);
+        let image_volumes = self.image_volumes(&id);
         Ok(ContainerStatus { ports, attachments, exposed, image_volumes, without_userns, ..status(&id, pid) })
     }
 

@@ -1,5 +1,6 @@
 //! [`NodeVolumes`]: the volumes of this node, for its containers and for users ([`VolumeService`]).
 
+mod carry;
 mod commands;
 mod copy;
 mod dump;

@@ -24,6 +24,7 @@ impl RuntimeExecutor {
         };
         let ended = match waited {
             Ok(exit) => {
+                Box::pin(self.carry_over(task.as_str())).await?;
                 self.volumes.note_end(task.as_str(), exit.finished_at_ms);
                 self.images.note_exit(task.as_str(), exit.code);
                 Ok(self.exit_with_health(task, &exit))

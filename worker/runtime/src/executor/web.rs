@@ -36,6 +36,12 @@ impl RuntimeExecutor {
 
 fn bind(source: &Path, target: &str) -> Mount {
     let propagation = Propagation::default();
-    let kind = MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: false };
+    let kind = MountKind::Bind {
+        propagation,
+        recursive: true,
+        writable_below: false,
+        make_source: false,
+        follow: Default::default(),
+    };
     Mount { kind, source: source.to_string_lossy().into_owned(), target: target.into(), read_only: true }
 }

@@ -130,6 +130,7 @@ mod tests {
                     recursive: true,
                     writable_below: false,
                     make_source: false,
+                    follow: Default::default(),
                 },
                 source: format!("{}/{path}", host.path().display()),
                 target: "/m".into(),

@@ -100,7 +100,13 @@ mod tests {
 
     fn bind(source: &str, propagation: Propagation) -> Mount {
         at_m(
-            MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: false },
+            MountKind::Bind {
+                propagation,
+                recursive: true,
+                writable_below: false,
+                make_source: false,
+                follow: Default::default(),
+            },
             source,
         )
     }

@@ -347,8 +347,13 @@ async fn high_owners_in_layers_bind_mounts_and_variables_are_mapped() {
     let with_home = |id: &str, script: &str, userns| {
         container(id, &format!("{script}; {ROOT_ID} | head -n 1"), |spec| {
             let propagation = Propagation::RPrivate;
-            let kind =
-                MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: false };
+            let kind = MountKind::Bind {
+                propagation,
+                recursive: true,
+                writable_below: false,
+                make_source: false,
+                follow: Default::default(),
+            };
             let source = place.path("home").display().to_string();
             spec.container.mounts =
                 vec![SpecMount { kind, source, target: "/home".into(), read_only: false }];

@@ -94,7 +94,7 @@ impl Mount {
     pub fn of(mount: &types::Mount) -> Option<Mount> {
         Some(match &mount.kind {
             types::MountKind::Volume(_) => return None,
-            types::MountKind::Bind { propagation, recursive, writable_below, make_source: _ } => {
+            types::MountKind::Bind { propagation, recursive, writable_below, make_source: _, follow: _ } => {
                 Mount::Bind {
                     source: mount.source.clone().into(),
                     target: mount.target.clone(),

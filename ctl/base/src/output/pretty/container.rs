@@ -61,6 +61,7 @@ pub(super) fn spec(out: &mut Sheet, service: &Service) {
 fn mount(mount: &Mount) -> String {
     let source = match &mount.kind {
         MountKind::Tmpfs { .. } => "tmpfs".to_owned(),
+        MountKind::Bind { .. } if mount.is_cache() => format!("{}, a cache", mount.source),
         MountKind::Bind { .. } => mount.source.clone(),
         MountKind::Volume(_) if mount.source.is_empty() => "a new volume for each task".to_owned(),
         MountKind::Volume(volume) => {

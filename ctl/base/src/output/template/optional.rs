@@ -116,7 +116,12 @@ const FIELDS: &[(&str, &[(&str, Zero)])] = &[
     ),
     (
         "BindOptions",
-        &[("Propagation", Zero::Text), ("NonRecursive", Zero::False), ("ReadOnlyNonRecursive", Zero::False)],
+        &[
+            ("Propagation", Zero::Text),
+            ("NonRecursive", Zero::False),
+            ("ReadOnlyNonRecursive", Zero::False),
+            ("Follow", Zero::Text),
+        ],
     ),
     ("TmpfsOptions", &[("SizeBytes", Zero::Number), ("Mode", Zero::Number), ("Options", Zero::List)]),
     ("Limits", &[("NanoCPUs", Zero::Number), ("MemoryBytes", Zero::Number), ("Pids", Zero::Number)]),

@@ -105,7 +105,13 @@ fn bind(text: &str) -> Result<Mount, Refused> {
     let Some(source) = short.source else { return refuse("write SOURCE:TARGET") };
     let kind = if source.starts_with('/') {
         let propagation = short.propagation.unwrap_or_default();
-        MountKind::Bind { propagation, recursive: true, writable_below: false, make_source: true }
+        MountKind::Bind {
+            propagation,
+            recursive: true,
+            writable_below: false,
+            make_source: true,
+            follow: Default::default(),
+        }
     } else {
         MountKind::Volume(VolumeMount { no_copy: short.no_copy, ..VolumeMount::default() })
     };

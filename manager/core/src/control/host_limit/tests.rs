@@ -40,6 +40,7 @@ fn bind(task: &mut TaskSpec, source: &str) {
         recursive: true,
         writable_below: false,
         make_source: false,
+        follow: Default::default(),
     };
     task.container.mounts.push(Mount {
         kind,

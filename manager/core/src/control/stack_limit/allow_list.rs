@@ -295,7 +295,7 @@ fn mount(view: &View, rights: &Rights, service: &str, mount: &Mount) -> Option<S
         needs_lease: _,
         follow: _,
     } = match kind {
-        MountKind::Bind { propagation: _, recursive: _, writable_below: _, make_source: _ } => {
+        MountKind::Bind { propagation: _, recursive: _, writable_below: _, make_source: _, follow: _ } => {
             return Some(format!("the host path {source}"));
         }
         MountKind::Tmpfs { size_bytes: _, mode: _, options: _ } => return None,

@@ -89,6 +89,7 @@ fn a_service_gets_nothing_of_the_host() {
         recursive: true,
         writable_below: false,
         make_source: false,
+        follow: Default::default(),
     };
     assert_eq!(
         mounted("/run/swarmd.sock", bind),

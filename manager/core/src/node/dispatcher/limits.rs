@@ -145,9 +145,11 @@ pub fn status(mut sent: TaskStatus) -> Result<TaskStatus, TooLarge> {
             listening,
             without_userns,
             image_volumes,
+            changed_mounts,
         } = container;
         image_volumes.truncate(IMAGE_VOLUMES);
         image_volumes.iter_mut().for_each(cut);
+        bytes("changed_mounts", changed_mounts.iter().map(|target| ITEM + target.len()).sum(), TEXTS)?;
         cut(without_userns);
         name("container_id", container_id)?;
         if let Some(labels) = security {
@@ -180,7 +182,7 @@ pub(super) fn size(status: &TaskStatus) -> usize {
             + labels
             + c.listening.as_deref().map_or(0, listening_size)
             + c.without_userns.len()
-            + c.image_volumes.iter().map(String::len).sum::<usize>()
+            + c.image_volumes.iter().chain(&c.changed_mounts).map(String::len).sum::<usize>()
     });
     ITEM + status.message.len() + status.err.len() + container.sum::<usize>()
 }

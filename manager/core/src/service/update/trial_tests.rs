@@ -217,6 +217,7 @@ fn an_old_task_stays_unless_both_write_to_one_place() {
         recursive: true,
         writable_below: false,
         make_source: false,
+        follow: Default::default(),
     };
     for (kind, source, read_only, stays) in [
         (volume(), "data", false, false),

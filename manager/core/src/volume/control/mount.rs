@@ -17,10 +17,10 @@ use crate::store::Draft;
 /// Sets new mounts to follow the data of their volume; a mount that was in `before` keeps its rule.
 pub(crate) fn choose_follow(before: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
     let is_open = |mount: &Mount| {
-        let MountKind::Volume(volume) = &mount.kind else { return None };
         let before = before.and_then(|spec| spec.task.container.follow_of(mount));
-        let follow = before.unwrap_or(Follow::Require);
-        (volume.follow == Follow::Unset && !mount.source.is_empty() && follow != Follow::Unset)
+        let is_volume = matches!(mount.kind, MountKind::Volume(_));
+        let follow = before.or(is_volume.then_some(Follow::Require))?;
+        (mount.follow() == Some(Follow::Unset) && !mount.source.is_empty() && follow != Follow::Unset)
             .then_some(follow)
     };
     let chosen: Vec<Option<Follow>> = spec.task.container.mounts.iter().map(is_open).collect();
@@ -28,9 +28,7 @@ pub(crate) fn choose_follow(before: Option<&ServiceSpec>, spec: &mut ServiceSpec
         return;
     }
     for (mount, follow) in Arc::make_mut(&mut spec.task).container.mounts.iter_mut().zip(chosen) {
-        if let (MountKind::Volume(volume), Some(follow)) = (&mut mount.kind, follow) {
-            volume.follow = follow;
-        }
+        mount.choose_follow(follow.unwrap_or_default());
     }
 }
 

@@ -23,17 +23,17 @@ use crate::store::{Draft, View};
 use crate::volume::control::remedy_in_use;
 
 /// Lets the slots that wait for a directory continue with the files on a node, or without one with an empty directory. If
-/// none waits, it applies to all slots that have written to the path.
+/// none waits, it applies to all slots that have written to the path. An empty directory can also be chosen before its first use.
 ///
 /// # Errors
-/// Fails if no task has written to the path, one still does, or the node has no files there.
+/// Fails if a task writes to the path. With a node, also if none has, or the node has no files there.
 pub fn choose(draft: &mut Draft, path: &str, node: Option<NodeId>) -> Result<(), Denied> {
-    let (Some(cluster), Some(directory)) =
-        (draft.cluster(), stored(draft, path).filter(|known| known.is_written()))
-    else {
+    let mut directory = stored(draft, path).cloned().unwrap_or_default();
+    let Some(cluster) = draft.cluster().filter(|_| directory.is_written() || node.is_none()) else {
         return Err(Denied::not_found("directory", path));
     };
-    let (mut cluster, mut directory) = (Cluster::clone(cluster), directory.clone());
+    let mut cluster = Cluster::clone(cluster);
+    directory.may_start_empty = node.is_none();
     let writes = |task: &&Arc<Task>| {
         task.is_live()
             && is_tracked(task)
@@ -51,7 +51,14 @@ pub fn choose(draft: &mut Draft, path: &str, node: Option<NodeId>) -> Result<(),
     let node_name = node.map(|node| draft.node_name(&node)).unwrap_or_default();
     for home in directory.homes.values_mut().filter(|home| home.node.is_none_or(|node| left.contains(&node)))
     {
-        *home = Home { node, node_name: node_name.clone(), since: draft.now(), is_written: home.is_written };
+        let has_changed = home.has_changed && node.is_some();
+        *home = Home {
+            node,
+            node_name: node_name.clone(),
+            since: draft.now(),
+            is_written: home.is_written,
+            has_changed,
+        };
     }
     for id in &left {
         let Some(mut former) = draft.node(id).map(|node| Node::clone(node)) else { continue };

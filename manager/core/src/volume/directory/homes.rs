@@ -1,4 +1,4 @@
-//! Homes: records the node on which each slot has used a directory.
+//! Homes: records the node on which each slot has used a directory, and whether it has changed files there.
 //!
 //! Reads:   tasks of replicated services and jobs that started with bind mounts.
 //! Writes:  Cluster.directories: the homes; Node.directories: the origin of files that a slot has left.
@@ -16,7 +16,7 @@ use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::node::Node;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_types::volume::directory::{Home, Origin, Replica, is_tracked, sources};
+use swarm_types::volume::directory::{Directory, Home, Origin, Replica, has_changed, is_tracked, sources};
 
 use super::{Replicas, replica, stored};
 use crate::context::Context;
@@ -130,17 +130,49 @@ fn record(plan: &mut Plan, Key { path, slot }: &Key, task: &Task) {
             node_name: plan.node_name(&task.node),
             since: plan.now(),
             is_written,
+            has_changed: before.is_some_and(|home| home.has_changed),
         };
-        directory.homes.insert(own, home);
+        if before.is_some_and(|home| home.node.is_none()) {
+            forget_files(plan, path, &task.node);
+        }
+        directory.may_start_empty &= !is_written;
+        directory.homes.insert(own.clone(), home);
         if let Some(from) = written_on {
             outdate(plan, path, &from, &task.node);
         }
+    }
+    if is_changed_on_node(plan, &directory, path, task)
+        && let Some(home) = directory.homes.get_mut(&own).filter(|home| home.node == Some(task.node))
+    {
+        home.has_changed = home.is_written;
     }
     if let Some(cluster) = plan.cluster().filter(|cluster| cluster.directories.get(path) != Some(&directory))
     {
         let mut cluster = Cluster::clone(cluster);
         cluster.directories.insert(path.clone(), directory);
         plan.put_cluster(cluster, Reason::DirectoryUsed);
+    }
+}
+
+/// True if the service of a task has changed files at the path on its node, also through an earlier task or another slot.
+fn is_changed_on_node(view: &View, directory: &Directory, path: &str, task: &Task) -> bool {
+    let name = &task.service_annotations.name;
+    let is_recorded = |(replica, home): (&Replica, &Home)| {
+        replica.service == *name && home.node == Some(task.node) && home.has_changed
+    };
+    let is_reported = |other: &Arc<Task>| other.node == task.node && has_changed(other, path);
+    view.service_by_name(name).is_some_and(|service| service.follows_changes)
+        && (directory.homes.iter().any(is_recorded) || with_step(view, task).any(is_reported))
+}
+
+/// Accepts the directory in which a slot has started empty on request, although the node had files at the path.
+fn forget_files(plan: &mut Plan, path: &str, node: &NodeId) {
+    let Some(mut node) = plan.node(node).map(|node| Node::clone(node)) else { return };
+    if let Some(copy) =
+        node.directories.get_mut(path).filter(|copy| copy.filled_on != 0 && !copy.report.has_files)
+    {
+        copy.filled_on = 0;
+        plan.put_node(node, Reason::DirectoryUsed);
     }
 }
 

@@ -16,7 +16,7 @@ use swarm_types::meta::STACK_LABEL;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::task::Task;
 use swarm_types::volume::directory::{
-    BindSource, Directory, DirectoryCopy, Home, Origin, is_tracked, source, sources,
+    BindSource, Directory, DirectoryCopy, Home, Origin, is_tracked, loss_advice, source, sources,
 };
 
 use super::survey::reporting;
@@ -39,6 +39,8 @@ struct Need {
     distances: BTreeMap<NodeId, Distance>,
     /// False if only the home may create a missing directory.
     may_create: bool,
+    /// File system on which the home had files, if the task must find them there.
+    filled_on: Option<u64>,
 }
 
 /// How well a node suits a path, best first.
@@ -77,9 +79,12 @@ impl Directories {
     }
 
     /// Keeps the node of a task from creating directories whose files are elsewhere. A node without a current report then
-    /// rejects the task, instead of starting it with an empty one.
+    /// rejects the task, instead of starting it with an empty one. So does a home that has lost its files since its last report.
     pub(crate) fn forbid_creation(&self, task: &mut Task) {
         let node = Some(task.node);
+        let at_home = self.0.iter().filter(|need| need.node() == node);
+        task.filled_directories =
+            at_home.filter_map(|need| Some((need.path.clone(), need.filled_on?))).collect();
         for need in self.0.iter().filter(|need| !need.may_create && need.node() != node) {
             for at in 0..task.spec.container.mounts.len() {
                 if source(task, &task.spec.container.mounts[at])
@@ -109,7 +114,19 @@ impl Directories {
     /// Returns the location of the files for which the task waits, and the ways to continue without that node.
     pub(crate) fn advice(&self, view: &View) -> Option<String> {
         let need = self.narrowest(view)?;
-        let (path, home) = (quoted(&need.path), need.home.as_ref()?);
+        let path = quoted(&need.path);
+        if let Some(node) = need.node().filter(|node| !need.allows(node) && need.filled_on.is_some()) {
+            return Some(format!("on {}, {}", view.node_name(&node), loss_advice(&path)));
+        }
+        let Some(home) = need.home.as_ref().filter(|home| home.is_written) else {
+            let holders =
+                view.nodes().filter(|node| need.allows(&node.id)).take(3).map(|node| node.display_name());
+            return Some(format!(
+                "the files of {path} are on {}: copy them to a node that can run the task, or start empty with `swarmctl \
+                 volume use --empty {path}`",
+                Vec::from_iter(holders).join(", ")
+            ));
+        };
         let Some(id) = home.node else {
             return Some(format!("directory {path} is set to start empty: remove its files on a node"));
         };
@@ -128,6 +145,8 @@ impl Directories {
         };
         if let Some(other) = view.nodes().find(has_other_files).map(|node| quoted(node.display_name())) {
             remedies.push(format!("use the files on {other}, which may be older, with `swarmctl volume use --node {other} {path}`"));
+        } else if home.has_changed {
+            remedies[0].push_str(&format!(" and run `swarmctl volume use --node NODE {path}`"));
         }
         remedies.push(format!("start empty with `swarmctl volume use --empty {path}`"));
         Some(format!(
@@ -164,20 +183,33 @@ impl<'a> Site<'a> {
 
     fn need(&self) -> Need {
         let home = home(self.view, self.task, &self.source.path);
-        let is_bound = !self.source.read_only && home.is_some_and(|home| home.is_written);
+        let is_disposable = self.source.is_cache || self.is_in_memory(home);
+        let is_bound = !self.source.read_only && !is_disposable && home.is_some_and(|home| home.is_written);
+        let has_changed = self.replicas != Replicas::Sharing && home.is_some_and(|home| home.has_changed);
         let mut need = Need {
             path: self.source.path.clone(),
             home: home.cloned(),
             allowed: None,
             distances: BTreeMap::new(),
             may_create: true,
+            filled_on: None,
         };
         match home.map(|home| home.node) {
             Some(Some(home)) => {
-                need.allowed = is_bound.then(|| self.nodes_with_files_of(home));
-                need.distances = self.distances_from(home, is_bound);
-                need.may_create =
-                    !self.directory.is_some_and(Directory::is_written) && !self.has_files_anywhere();
+                need.allowed = is_bound.then(|| match has_changed {
+                    true => self.nodes_with_same_files(home),
+                    false => self.nodes_with_files_of(home),
+                });
+                need.distances =
+                    self.distances_from(home, is_bound || self.source.is_cache && !self.source.read_only);
+                need.may_create = match is_disposable {
+                    // A directory such as `/dev/dri` is not made by its tasks.
+                    true => {
+                        self.source.is_cache
+                            || self.copy(&home).is_none_or(|copy| copy.origin != Origin::Provided)
+                    }
+                    false => !self.directory.is_some_and(Directory::is_written) && !self.has_files_anywhere(),
+                };
             }
             Some(None) => {
                 // Another slot may have made the new start already.
@@ -190,7 +222,47 @@ impl<'a> Site<'a> {
             None if self.is_first() => need.distances = self.first_distances(),
             None => {}
         }
+        if !is_disposable && !self.directory.is_some_and(|directory| directory.may_start_empty) {
+            self.require_files(&mut need);
+        }
         need
+    }
+
+    /// Keeps a reader with the files, and any task from a home that has lost them.
+    fn require_files(&self, need: &mut Need) {
+        if self.source.read_only && self.has_files_anywhere() {
+            // A node that is not asked rejects the task if the directory is missing.
+            let surveyed: BTreeSet<NodeId> = reporting(self.view).map(|node| node.id).collect();
+            need.allowed =
+                Some(self.nodes().filter(|node| self.has_files(node) || !surveyed.contains(node)).collect());
+            need.may_create = false;
+        }
+        let shares = self.replicas == Replicas::Sharing && !self.source.read_only;
+        let Some(home) = need.node().filter(|_| !shares) else { return };
+        let Some(copy) = self.copy(&home).filter(|copy| copy.filled_on != 0) else { return };
+        need.filled_on = Some(copy.filled_on);
+        if copy.report.has_lost(copy.filled_on) {
+            need.allowed.get_or_insert_with(|| self.nodes().collect()).remove(&home);
+        }
+    }
+
+    /// True if the files of the path do not survive a reboot. Without a report of the home, that of any node counts.
+    fn is_in_memory(&self, home: Option<&Home>) -> bool {
+        let is_so = |copy: DirectoryCopy| copy.report.is_volatile && !copy.report.is_shared;
+        match home.and_then(|home| self.copy(&home.node?)) {
+            Some(copy) => is_so(copy) && copy.filled_on == 0,
+            None => self.nodes().filter_map(|node| self.copy(&node)).any(is_so),
+        }
+    }
+
+    /// Returns `home`, and the nodes that see its very files.
+    fn nodes_with_same_files(&self, home: NodeId) -> BTreeSet<NodeId> {
+        let at_home = self.copy(&home).map(|copy| copy.report);
+        let is_same = |DirectoryCopy { report, .. }| {
+            report.identity != 0 && at_home.is_some_and(|own| own.identity == report.identity)
+                || report.is_shared && at_home.is_none_or(|own| own.is_shared)
+        };
+        self.nodes().filter(|node| *node == home || self.copy(node).is_some_and(is_same)).collect()
     }
 
     fn nodes(&self) -> impl Iterator<Item = NodeId> {
@@ -213,21 +285,16 @@ impl<'a> Site<'a> {
         self.directory.is_some_and(|directory| directory.writers_on(*node).next().is_some())
     }
 
-    /// Returns the nodes on which a slot can continue that has written on `home`.
+    /// Returns the nodes on which a slot can continue that may have written on `home`.
     fn nodes_with_files_of(&self, home: NodeId) -> BTreeSet<NodeId> {
         let surveyed: BTreeSet<NodeId> = reporting(self.view).map(|node| node.id).collect();
-        let at_home = self.copy(&home).map(|copy| copy.report);
-        let has_same_files = |copy: DirectoryCopy| {
-            let report = copy.report;
-            let is_same = report.identity != 0 && at_home.is_some_and(|own| own.identity == report.identity);
-            is_same || report.is_shared && (report.has_files || at_home.is_none_or(|own| own.is_shared))
-        };
+        let same = self.nodes_with_same_files(home);
         let can_continue = |node: &NodeId| {
             let writers = self.directory.into_iter().flat_map(|directory| directory.writers_on(*node));
             let replicas = writers.filter(|other| other.service == self.task.service_annotations.name);
             match (self.replicas, replicas.map(|other| other.slot).min(), self.copy(node)) {
-                _ if *node == home => true,
-                (_, _, Some(copy)) if has_same_files(copy) => true,
+                _ if same.contains(node) => true,
+                (_, _, Some(copy)) if copy.report.is_shared && copy.report.has_files => true,
                 (Replicas::Sharing, Some(_), _) => true,
                 (Replicas::Separate(count), Some(slot), _) if slot <= count => false,
                 (_, _, Some(copy)) => matches!(copy.origin, Origin::Provided | Origin::Copied),

@@ -48,7 +48,7 @@ pub fn is_unplaced(task: &Task) -> bool {
 }
 
 /// Returns the nodes that report on directories when they are ready.
-pub(super) fn reporting(view: &View) -> impl Iterator<Item = &Arc<Node>> {
+pub(crate) fn reporting(view: &View) -> impl Iterator<Item = &Arc<Node>> {
     view.nodes().take(MAX_NODES)
 }
 
@@ -79,21 +79,28 @@ impl Survey {
         let mut survey = Survey { began_at: now, ..Survey::default() };
         // The nodes of each path's tasks. Empty ID: a task waits.
         let mut users: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut starting = BTreeSet::new();
         for task in view.tasks().filter(|task| task.is_wanted() && task.is_live() && is_tracked(task)) {
             for source in sources(task) {
                 if awaited_until(view, task, now).is_some() {
                     survey.awaited.insert(source.path.clone());
+                }
+                if task.status.state < TaskState::Running
+                    && task.filled_directories.contains_key(&source.path)
+                {
+                    starting.insert((source.path.clone(), task.node));
                 }
                 users.entry(source.path).or_default().insert(task.node);
             }
         }
         for (path, nodes) in &users {
             for node in reachable(view) {
-                let is_created_since =
-                    |copy: &DirectoryCopy| copy.report.identity == 0 && nodes.contains(&node.id);
-                if nodes.contains(&NodeId::default())
-                    || node.directories.get(path).is_none_or(is_created_since)
-                {
+                // A task may have filled the directory since, or may be about to miss its files.
+                let is_outdated = |copy: &DirectoryCopy| {
+                    nodes.contains(&node.id) && !copy.report.has_files
+                        || starting.contains(&(path.clone(), node.id))
+                };
+                if nodes.contains(&NodeId::default()) || node.directories.get(path).is_none_or(is_outdated) {
                     survey.questions.entry(node.id).or_default().insert(path.clone());
                 }
             }
@@ -129,7 +136,10 @@ impl Survey {
             node.directories.retain(|path, _| cluster.directories.contains_key(path));
             for (path, &report) in reports.iter().filter(|(path, _)| paths.contains(*path)) {
                 let origin = origin(draft, &node, path, report);
-                node.directories.insert(path.clone(), DirectoryCopy { report, origin });
+                let before = node.directories.get(path).map_or(0, |copy| copy.filled_on);
+                let filled_on =
+                    if report.has_files && !report.is_volatile { report.file_system } else { before };
+                node.directories.insert(path.clone(), DirectoryCopy { report, origin, filled_on });
             }
             draft.put_node(node);
         }
@@ -160,7 +170,9 @@ fn origin(view: &View, node: &Node, path: &str, report: PathReport) -> Origin {
 fn prune(view: &View, directories: &mut BTreeMap<String, Directory>) {
     let mounted: BTreeSet<String> =
         view.tasks().flat_map(|task| sources(task)).map(|source| source.path).collect();
-    directories.retain(|path, directory| directory.is_written() || mounted.contains(path));
+    directories.retain(|path, directory| {
+        directory.is_written() || directory.may_start_empty || mounted.contains(path)
+    });
     let is_unused = |directory: &Directory| {
         directory.is_written()
             && directory.homes.keys().all(|replica| view.service_by_name(&replica.service).is_none())

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
-use swarm_types::container::{Mount, MountKind, Propagation};
+use swarm_types::container::{Follow, Mount, MountKind, Propagation};
 use swarm_types::id::ServiceId;
 use swarm_types::meta::STACK_LABEL;
 use swarm_types::node::{Availability, NodeState};
-use swarm_types::service::ServiceSpec;
+use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
@@ -22,7 +22,8 @@ use crate::testbed::Testbed;
 use crate::volume::left::{Change, effects};
 
 const SECOND: Duration = Duration::from_secs(1);
-const FILES: PathReport = PathReport { has_files: true, is_shared: false, identity: 0 };
+const FILES: PathReport =
+    PathReport { has_files: true, is_shared: false, identity: 0, is_volatile: false, file_system: 0 };
 
 pub(crate) fn bind(source: &str, read_only: bool) -> Mount {
     let kind = MountKind::Bind {
@@ -30,6 +31,7 @@ pub(crate) fn bind(source: &str, read_only: bool) -> Mount {
         recursive: true,
         writable_below: false,
         make_source: true,
+        follow: Follow::Unset,
     };
     Mount { kind, source: source.into(), target: "/data".into(), read_only }
 }
@@ -102,6 +104,19 @@ impl World {
     /// Returns the node of each slot, or `-` if it waits.
     fn nodes(&self, id: &ServiceId) -> String {
         self.wanted(id).iter().map(|task| if task.is_up() { task.node.as_str() } else { "-" }).collect()
+    }
+
+    /// Lets the running tasks of a service report a write. `follows_changes`: false for a service of an earlier release.
+    fn write(&mut self, id: &ServiceId, follows_changes: bool) {
+        let tasks = self.wanted(id);
+        self.bed.change(|draft| {
+            draft.put_service(Service { follows_changes, ..Service::clone(draft.service(id).unwrap()) });
+            for mut task in tasks.iter().map(|task| Task::clone(task)) {
+                task.status.container.get_or_insert_default().changed_mounts = vec!["/data".into()];
+                draft.put_task(task);
+            }
+        });
+        self.settle();
     }
 
     fn choose(&mut self, node: Option<&str>) -> Result<(), String> {
@@ -178,13 +193,76 @@ fn provided_shared_and_read_only_paths_pin_nothing() {
 }
 
 #[test]
-fn a_reader_gets_a_new_directory_only_if_no_node_has_files() {
-    for (nodes, is_created) in [(&[][..], true), (&["a"], false)] {
+fn readers_run_only_where_the_files_are_if_there_are_any() {
+    for (nodes, before, after) in [(&[][..], "ab", "cb"), (&["a"], "aa", "--")] {
         let mut world = World::new(nodes, FILES);
-        let id = world.deploy(spec("web", 1, true));
+        let id = world.deploy(spec("web", 2, true));
+        assert_eq!(world.nodes(&id), before);
+        world.drain("a");
+        assert_eq!(world.nodes(&id), after);
+        assert_eq!(world.wanted(&id)[0].status.err.contains("the files of /srv are on a:"), after == "--");
+        world.choose(None).unwrap();
+        assert!(!world.nodes(&id).contains('-'));
+    }
+}
+
+#[test]
+fn files_elsewhere_count_until_the_replica_has_changed_its_own() {
+    let shared = PathReport { is_shared: true, ..FILES };
+    for (report, replicas, follows_changes, expected) in
+        [(FILES, 1, true, "-"), (FILES, 1, false, "c"), (shared, 1, true, "c"), (FILES, 2, true, "cc")]
+    {
+        let mut world = World::new(&["a", "c"], report);
+        world.drain("b");
+        let id = world.deploy(spec("db", replicas, false));
+        world.write(&id, follows_changes);
+        world.drain("ab");
+        assert_eq!(world.nodes(&id), expected, "{report:?} {replicas} {follows_changes}");
+    }
+}
+
+#[test]
+fn caches_and_directories_in_memory_tie_nothing() {
+    for (is_volatile, follow) in [(true, Follow::Unset), (false, Follow::Prefer)] {
+        let mut world = World::new(&["a", "b", "c"], PathReport { is_volatile, ..PathReport::default() });
+        let mut spec = spec("browser", 1, false);
+        Arc::make_mut(&mut spec.task).container.mounts[0].choose_follow(follow);
+        let id = world.deploy(spec.clone());
+        world.write(&id, true);
         world.drain("a");
         assert_eq!(world.nodes(&id), "b");
-        assert_eq!(world.wanted(&id)[0].spec.container.mounts == [bind("/srv/", true)], is_created);
+        assert_eq!(
+            world.wanted(&id)[0].spec.container.mounts,
+            spec.task.container.mounts,
+            "it may be created"
+        );
+    }
+}
+
+#[test]
+fn a_directory_that_had_files_may_be_emptied_but_not_lost() {
+    let filled = PathReport { identity: 1, file_system: 7, ..FILES };
+    let emptied = PathReport { has_files: false, ..filled };
+    for (later, expected) in [
+        (emptied, "a"),
+        (PathReport { identity: 0, ..emptied }, "-"),
+        (PathReport { file_system: 8, ..emptied }, "-"),
+    ] {
+        let mut world = World::new(&["a"], filled);
+        let id = world.deploy(spec("db", 1, false));
+        world.drain("a");
+        world.disks.insert("a".into(), later);
+        world.settle();
+        world.drain("bc");
+        assert_eq!(world.nodes(&id), expected, "{later:?}");
+        let task = world.wanted(&id).remove(0);
+        if expected == "a" {
+            assert_eq!(task.filled_directories, [("/srv".to_owned(), 7)].into(), "the node checks again");
+            continue;
+        }
+        assert!(task.status.err.contains("on a, directory /srv had files"), "{}", task.status.err);
+        world.choose(None).unwrap();
+        assert_eq!(world.nodes(&id), "a");
     }
 }
 

@@ -2,20 +2,39 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::context::Context;
 use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards};
 use swarm_manager_core::control::{history, service};
 use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::monitoring::why::Query;
 use swarm_manager_core::stack::control::{Action, Intent, Request, apply};
 use swarm_manager_core::stack::record_of;
-use swarm_stack::plan::{Cluster, Return, Step, is_undone, last_deploy, plan, return_point, way_back};
+use swarm_manager_core::store::Draft;
+use swarm_manager_core::volume::replacement::{Answers, Replacements, is_possible};
+use swarm_stack::plan::{
+    Cluster, Return, Step, is_undone, last_deploy, plan, refusals, return_point, way_back,
+};
 use swarm_stack::{StackService, StackSpec};
+use swarm_types::id::{IdSource, Seed};
+use swarm_types::node::NodeState;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::stack::Stack;
 
 use super::file::{File, STACK};
 use super::world::World;
+
+/// Flags of `stack deploy`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Flags {
+    pub(super) prune: bool,
+    pub(super) start_empty: bool,
+}
+
+impl Flags {
+    pub(super) const NONE: Flags = Flags { prune: false, start_empty: false };
+    pub(super) const PRUNE: Flags = Flags { prune: true, ..Flags::NONE };
+}
 
 fn named(service: StackService) -> NamedNetworks {
     NamedNetworks { spec: service.spec, networks: service.networks, safeguards: Safeguards::default() }
@@ -71,19 +90,50 @@ impl World {
 
     /// `stack deploy --prune --detach`. True if it counts as a new deploy.
     pub(super) fn deploy(&mut self, file: &File) -> Result<bool, String> {
-        self.deploy_specs(&file.specs())
+        self.deploy_specs(&file.specs(), Flags::PRUNE)
     }
 
-    pub(super) fn deploy_specs(&mut self, specs: &StackSpec) -> Result<bool, String> {
-        let plan = plan(specs, &self.cluster(), true).map_err(|missing| missing.join("\n"))?;
-        if plan.steps.is_empty() && !plan.is_new_deploy {
+    pub(super) fn deploy_specs(&mut self, specs: &StackSpec, flags: Flags) -> Result<bool, String> {
+        let cluster = self.cluster();
+        let plan = plan(specs, &cluster, flags.prune).map_err(|missing| missing.join("\n"))?;
+        if let Some(refusal) = refusals(specs, &cluster, &plan).pop() {
+            return Err(refusal);
+        }
+        if !plan.has_effect() {
             return Ok(false);
         }
         let services = specs.services.iter().map(|one| one.spec.annotations.name.clone()).collect();
-        let intent = Intent { stack: STACK.into(), number: plan.number, services, ..Intent::default() };
+        let declared = Some(plan.declared);
+        let intent =
+            Intent { stack: STACK.into(), number: plan.number, services, declared, ..Intent::default() };
         let request =
             Request { commands: plan.steps.into_iter().map(command).collect(), intent: Some(intent) };
+        if !flags.start_empty {
+            self.check_replacements(&request)?;
+        }
         self.apply_with_snapshots(&request).map(|()| plan.is_new_deploy)
+    }
+
+    /// The leader's check before an update, with the answers of the nodes that are up.
+    fn check_replacements(&mut self, request: &Request) -> Result<(), String> {
+        let view = self.view();
+        let updated = |command: &Command| match command {
+            Command::UpdateService { id, spec, .. } => is_possible(&view, id, &spec.spec).then_some(*id),
+            _ => None,
+        };
+        let updated = Vec::from_iter(request.commands.iter().filter_map(updated));
+        let mut draft = Draft::new(view.clone(), self.now);
+        let mut context = Context { now: self.now, ids: &mut IdSource::new(Seed(self.now.0)) };
+        apply(&mut draft, request, &mut context).map_err(|why| why.to_string())?;
+        let (replacements, mut answers) = (Replacements::of(&draft, &updated), Answers::new());
+        for (node, places) in replacements.questions() {
+            for place in
+                places.into_iter().filter(|_| view.node(&node).unwrap().status.state == NodeState::Ready)
+            {
+                answers.insert((node, place.clone()), self.disks.report(place.name(), &node));
+            }
+        }
+        replacements.judge(&view, &answers).map(drop).map_err(|why| why.to_string())
     }
 
     /// Returns the transaction of `stack rollback`. With `--data`, the services may be rolled back already.

@@ -1,36 +1,75 @@
-//! A stack with data: a bind mount, an init job and its reader, and a database that is pinned to a host.
+//! A stack with data: a bind mount, a site that only reads one, an init job and its reader, and a database that is pinned to a host.
 //!
 //! The world checks the rule at each start: a task never finds older or empty data, unless the user has asked for that.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::control::apply::{Command, apply};
 use swarm_manager_core::node::absence::SHUT_DOWN;
 use swarm_manager_core::volume::directory::choice;
 use swarm_manager_core::volume::moving::{self, Action};
+use swarm_stack::StackSpec;
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{IdSource, NodeId, Seed};
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::rollout::Rollout;
+use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::volume::MoveStep;
 
-use super::disks::EMPTY;
-use super::file::{BRIEF, Variant, specs_of};
+use super::client::Flags;
+use super::disks::{Data, EMPTY};
+use super::file::{BRIEF, Checkout, Variant, specs_in};
 use super::world::{NODES, World};
 use super::{SETTLED, pick, require, run_all, seeds};
 
-const DIRECTORY: &str = "/app/files";
+const SITE: &str = "/srv/site";
 const SERVERS: [&str; 3] = ["files", "reader", "db"];
 const SECOND: Duration = Duration::from_secs(1);
 
 struct Team {
     world: World,
+    file: File,
+    log: Vec<String>,
+}
+
+/// What varies between the deploys of the team.
+#[derive(Clone)]
+struct File {
     /// Tag of the servers' images.
     release: usize,
     /// Host in the constraint of the database.
     pin: &'static str,
-    log: Vec<String>,
+    /// Number in the path of the checkout.
+    checkout: usize,
+    has_variables: bool,
+    /// Name of the database's service, and its mount.
+    database: &'static str,
+    mount: &'static str,
+}
+
+impl File {
+    fn specs(&self) -> StackSpec {
+        let File { release, pin, checkout, has_variables, database, mount } = *self;
+        let text = format!(
+            "
+services:
+  files: {{image: 'good-files:{release}', volumes: ['./files:/data'], environment: {{PASSWORD: '${{KEY}}'}}}}
+  site: {{image: 'good-site:{release}', volumes: ['{SITE}:/site:ro'], deploy: {{replicas: 2}}}}
+  init: {{image: '{BRIEF}', restart: 'no', volumes: ['assets:/assets']}}
+  reader: {{image: 'good-reader:{release}', volumes: ['assets:/assets:ro'],
+    depends_on: {{init: {{condition: service_completed_successfully}}}}}}
+  {database}: {{image: 'good-db:{release}', volumes: ['{mount}'], deploy: {{placement: {{constraints: [node.hostname=={pin}]}}}}}}
+volumes: {{assets: , data: , other: }}
+"
+        );
+        specs_in(Checkout { text, folder: format!("/app{checkout}"), has_variables })
+    }
+
+    fn directory(&self) -> String {
+        format!("/app{}/files", self.checkout)
+    }
 }
 
 /// A step, which gets a node to act on.
@@ -38,7 +77,7 @@ type Step = (&'static str, fn(&mut Team, &'static str));
 
 const STEPS: &[Step] = &[
     ("deploy", |team, _| {
-        team.release += 1;
+        team.file.release += 1;
         team.deploy();
     }),
     ("clean shutdown", Team::shut_down),
@@ -48,7 +87,7 @@ const STEPS: &[Step] = &[
     ("stack rm and deploy", |team, _| team.remove_and_deploy()),
     ("history limit 0", |team, _| team.keep_no_history()),
     ("mkdir", |team, node| {
-        team.world.disks.of(DIRECTORY).copies.entry(node.into()).or_insert(EMPTY);
+        team.directory().copies.entry(node.into()).or_insert(EMPTY);
     }),
     ("move the job's volume", |team, node| {
         team.activate();
@@ -58,28 +97,92 @@ const STEPS: &[Step] = &[
     ("copy the directory", Team::copy_directory),
     ("start empty", |team, _| team.start_empty()),
     ("leader change", |team, _| team.world.elect()),
+    ("deploy from another checkout", |team, _| {
+        let checkout = team.file.checkout + 1;
+        team.make_mistake(&File { checkout, ..team.file.clone() }, "--start-empty");
+    }),
+    ("deploy without variables", |team, _| {
+        team.make_mistake(&File { has_variables: false, ..team.file.clone() }, "KEY");
+    }),
+    ("rename the volume", |team, _| {
+        team.make_mistake(
+            &File { mount: "other:/data", ..team.file.clone() },
+            "volume use --empty app_other",
+        );
+    }),
+    ("lose the volume's name", |team, _| {
+        team.make_mistake(&File { mount: "/data", ..team.file.clone() }, "--start-empty");
+    }),
+    ("rename the database", |team, _| {
+        team.make_mistake(&File { database: "postgres", ..team.file.clone() }, "--prune");
+    }),
+    ("start empty in another checkout", |team, _| team.start_in_another_checkout()),
+    ("keep an old copy", Team::keep_old_copy),
+    ("the disk is not mounted", |team, _| team.lose_disk()),
 ];
 
 impl Team {
     fn new(seed: u64) -> Team {
-        Team { world: World::new(Variant::of(seed)), release: 0, pin: NODES[0], log: Vec::new() }
+        let file = File {
+            release: 0,
+            pin: NODES[0],
+            checkout: 0,
+            has_variables: true,
+            database: "db",
+            mount: "data:/data",
+        };
+        Team { world: World::new(Variant::of(seed)), file, log: Vec::new() }
+    }
+
+    fn directory(&mut self) -> &mut Data {
+        self.world.disks.of(&self.file.directory())
     }
 
     fn deploy(&mut self) {
-        let Team { release, pin, .. } = self;
-        let text = format!(
-            "
-services:
-  files: {{image: 'good-files:{release}', volumes: ['./files:/data']}}
-  init: {{image: '{BRIEF}', restart: 'no', volumes: ['assets:/assets']}}
-  reader: {{image: 'good-reader:{release}', volumes: ['assets:/assets:ro'],
-    depends_on: {{init: {{condition: service_completed_successfully}}}}}}
-  db: {{image: 'good-db:{release}', volumes: ['data:/data'], deploy: {{placement: {{constraints: [node.hostname=={pin}]}}}}}}
-volumes: {{assets: , data: }}
-"
-        );
-        self.world.deploy_specs(&specs_of(text)).unwrap();
+        self.world.deploy_specs(&self.file.specs(), Flags::PRUNE).unwrap();
         self.wait(SETTLED);
+    }
+
+    /// Deploys a file that would lose data. With a node down, the managers could only warn.
+    fn make_mistake(&mut self, file: &File, remedy: &str) {
+        self.activate();
+        let result = self.world.deploy_specs(&file.specs(), Flags::NONE);
+        self.wait(SETTLED);
+        let has_remedy = result.as_ref().is_err_and(|why| why.contains(remedy));
+        self.check(has_remedy, &format!("a deploy that loses data is refused with {remedy}\n{result:?}"));
+    }
+
+    fn start_in_another_checkout(&mut self) {
+        self.activate();
+        self.file.checkout += 1;
+        self.world.disks.filled.retain(|(service, _)| service != "app_files");
+        self.world.deploy_specs(&self.file.specs(), Flags { start_empty: true, ..Flags::NONE }).unwrap();
+        self.wait(SETTLED);
+        self.check(self.directory_is_used(), "--start-empty starts a task in the new directory");
+    }
+
+    fn directory_is_used(&self) -> bool {
+        let mounts = |task: &Arc<Task>| task.spec.container.mounts[0].source == self.file.directory();
+        self.world.running("files").iter().any(mounts)
+    }
+
+    /// Copies the directory to another node, while its task continues to write.
+    fn keep_old_copy(&mut self, to: &'static str) {
+        let (path, from) = (self.file.directory(), self.directory().node);
+        self.world.disks.copy(&path, &from, to.into());
+        self.world.disks.write(&path, from);
+    }
+
+    /// The node of the directory boots without the disk, which is mounted later.
+    fn lose_disk(&mut self) {
+        self.activate();
+        let node = self.directory().node;
+        self.power_off(node.as_str(), "");
+        let files = self.directory().copies.remove(&node).unwrap();
+        self.activate();
+        self.directory().copies.insert(node, files);
+        self.wait(SETTLED);
+        self.check(self.directory_is_used(), "a task starts once its disk is back");
     }
 
     fn wait(&mut self, time: Duration) {
@@ -180,7 +283,7 @@ volumes: {{assets: , data: }}
 
     fn move_database(&mut self, to: &'static str) {
         self.activate();
-        let from = std::mem::replace(&mut self.pin, to);
+        let from = std::mem::replace(&mut self.file.pin, to);
         self.deploy();
         let remedy = self.world.remedy_with(&format!("volume move --to {to} app_data"));
         self.check(remedy.is_some() || from == to, "`why` names the move");
@@ -193,16 +296,19 @@ volumes: {{assets: , data: }}
     /// Drains the node of the directory, and copies it to another one.
     fn copy_directory(&mut self, to: &'static str) {
         self.activate();
-        let from = self.world.disks.of(DIRECTORY).node;
+        let from = self.directory().node;
         if from.as_str() == to {
             return;
         }
         self.drain(from.as_str());
         self.wait(SETTLED);
         // An older copy is removed first.
-        self.world.disks.of(DIRECTORY).copies.remove(&to.into());
+        self.directory().copies.remove(&to.into());
         self.wait(10 * SECOND);
-        self.world.disks.copy(DIRECTORY, &from, to.into());
+        let path = self.file.directory();
+        self.world.disks.copy(&path, &from, to.into());
+        self.wait(10 * SECOND);
+        self.world.command(|draft, _| choice::choose(draft, &path, Some(to.into()))).unwrap();
         self.wait(SETTLED);
         self.check(self.world.running("files").len() == 1, "a task follows its copied directory");
     }
@@ -210,32 +316,35 @@ volumes: {{assets: , data: }}
     /// Gives up the directory of a host that is down.
     fn start_empty(&mut self) {
         self.activate();
-        let lost = self.world.disks.of(DIRECTORY).node;
+        let lost = self.directory().node;
         self.power_off(lost.as_str(), "");
         self.wait(SETTLED);
-        let names_the_way =
-            |err: &str| err.contains(&format!("is on {lost}")) && err.contains("use --empty /app/files");
+        let path = self.file.directory();
+        let names_the_way = |err: &str| {
+            err.contains(&format!("is on {lost}")) && err.contains(&format!("use --empty {path}"))
+        };
         self.check(
             self.world.tasks("files").iter().any(|task| names_the_way(&task.status.err)),
             "the wait has a reason",
         );
         let spare = NODES.into_iter().rfind(|name| *name != lost.as_str()).unwrap();
-        let data = self.world.disks.of(DIRECTORY);
+        let data = self.directory();
         data.copies.remove(&spare.into());
         data.expected = EMPTY;
-        self.world.command(|draft, _| choice::choose(draft, DIRECTORY, None)).unwrap();
+        self.world.disks.filled.retain(|(service, _)| service != "app_files");
+        self.world.command(|draft, _| choice::choose(draft, &path, None)).unwrap();
         self.wait(SETTLED);
         self.check(self.world.running("files").len() == 1, "a task starts empty on request");
     }
 
     fn finish(&mut self) {
         self.activate();
-        self.release += 1;
+        self.file.release += 1;
         self.deploy();
         for name in SERVERS {
             let images: Vec<String> =
                 self.world.running(name).iter().map(|task| task.spec.container.image.clone()).collect();
-            self.check(images == [format!("good-{name}:{}", self.release)], "the stack converges");
+            self.check(images == [format!("good-{name}:{}", self.file.release)], "the stack converges");
         }
     }
 }
@@ -254,7 +363,12 @@ fn no_task_starts_on_older_or_empty_data() {
         let (mut team, mut random) = (Team::new(seed), IdSource::new(Seed(seed)));
         if seed % 4 == 0 {
             // The team brings the directory from Compose.
-            team.world.disks.write(DIRECTORY, pick(&NODES, random.next_u64()).into());
+            team.world.disks.write(&team.file.directory(), pick(&NODES, random.next_u64()).into());
+        }
+        // Further replicas of the site need not find its files on their nodes.
+        team.world.disks.write(SITE, NODES[0].into());
+        if seed % 2 == 0 {
+            NODES.into_iter().for_each(|node| team.world.disks.copy(SITE, &NODES[0].into(), node.into()));
         }
         team.deploy();
         for _ in 0..3 + random.below(6) {

@@ -163,27 +163,36 @@ volumes: {{data: }}
 }
 
 pub(super) fn specs_of(text: String) -> StackSpec {
-    let source = Checkout(text);
+    specs_in(Checkout { text, folder: "/app".into(), has_variables: true })
+}
+
+pub(super) fn specs_in(source: Checkout) -> StackSpec {
     let loaded =
         swarm_stack::load(&Choice { files: vec!["stack.yaml".into()], ..Choice::default() }, &source);
     let specs = swarm_stack::specs(&loaded, STACK, &source);
     specs.stack.unwrap_or_else(|| panic!("{:?} {:?}", loaded.errors, specs.errors))
 }
 
-/// A directory whose stack file has this text.
-struct Checkout(String);
+/// A directory with a stack file.
+pub(super) struct Checkout {
+    pub(super) text: String,
+    pub(super) folder: String,
+    pub(super) has_variables: bool,
+}
 
 impl Source for Checkout {
     fn read(&self, path: &str, _most: usize) -> io::Result<Vec<u8>> {
-        self.is_file(path).then(|| self.0.clone().into_bytes()).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.is_file(path)
+            .then(|| self.text.clone().into_bytes())
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
     fn variable(&self, name: &str) -> Option<String> {
-        (name == "KEY").then(|| "first".into())
+        (name == "KEY" && self.has_variables).then(|| "first".into())
     }
     fn folder(&self) -> String {
-        "/app".into()
+        self.folder.clone()
     }
     fn is_file(&self, path: &str) -> bool {
-        path == "/app/stack.yaml"
+        path == format!("{}/stack.yaml", self.folder)
     }
 }

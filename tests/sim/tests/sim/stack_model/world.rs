@@ -29,6 +29,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{ContainerStatus, Task, TaskStatus};
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
+use swarm_types::volume::directory::is_watched;
 
 use super::disks::Disks;
 use super::file::{BRIEF, STACK, Variant, is_good};
@@ -179,6 +180,9 @@ impl World {
         state: TaskState,
         container: Option<ContainerStatus>,
     ) -> Vec<Event> {
+        let watched = task.spec.container.mounts.iter().filter(|mount| is_watched(mount));
+        let changed_mounts = watched.map(|mount| mount.target.clone()).collect();
+        let container = container.map(|container| ContainerStatus { changed_mounts, ..container });
         let mut reported = TaskStatus { state, container, ..task.status.clone() };
         if state == TaskState::Rejected {
             reported.set_err(TaskReason::NoBindSource, "bind source path does not exist");

@@ -1,0 +1,52 @@
+//! Volumes that an image declares below a mount of a task. An empty one is part of that mount, so that its data outlives the task.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use swarm_types::container::Mount;
+use swarm_types::container::volume::is_in_writable_mount;
+use swarm_worker_executor::ExecError;
+use swarm_worker_image::Image;
+use swarm_worker_image::view::View;
+
+use super::RuntimeExecutor;
+
+/// Returns the volumes of an image that are part of one of the mounts; none if it declares no volume.
+pub(super) fn in_mounts(image: &Image, mounts: &[Mount]) -> Option<Vec<String>> {
+    let (view, declared) = (View::of_layers(&image.layers), &image.config.volumes);
+    let is_part = |path: &&String| is_in_writable_mount(mounts, path) && is_empty(&view, path);
+    (!declared.is_empty()).then(|| declared.iter().filter(is_part).cloned().collect())
+}
+
+/// False if the image has files there, such as `node_modules` below the mount of a checkout, or a link that leads elsewhere.
+fn is_empty(view: &View, path: &str) -> bool {
+    let path = Path::new("/").join(path);
+    let is_empty = || -> io::Result<bool> {
+        let has_link = Path::new("/").join(view.resolve(&path)?) != path;
+        Ok(!has_link && (view.find(&path)?.is_none() || view.list(&path)?.is_empty()))
+    };
+    is_empty().unwrap_or(false)
+}
+
+impl RuntimeExecutor {
+    /// Returns the volumes of a container's image that are not part of a mount.
+    pub(super) fn image_volumes(&self, id: &str) -> Vec<String> {
+        let mut paths = self.images.volumes_of(id);
+        if !paths.is_empty() {
+            let config = self.containers.with(id).config(id);
+            let in_mounts = config.and_then(|config| config.image_directories).unwrap_or_default();
+            paths.retain(|path| !in_mounts.contains(path));
+        }
+        paths
+    }
+
+    /// Moves the data of an ended task into its mounts, if it still has anonymous volumes in their place.
+    pub(super) async fn carry_over(&self, id: &str) -> Result<(), ExecError> {
+        let mut paths = self.images.volumes_of(id);
+        let config = (!paths.is_empty()).then(|| self.containers.tasks.config(id)).flatten();
+        let Some(config) = config.filter(|config| config.image_directories.is_none()) else { return Ok(()) };
+        let layers: Vec<PathBuf> = config.layers.iter().rev().cloned().collect();
+        paths.retain(|path| is_empty(&View::of_layers(&layers), path));
+        self.volumes.carry_over(id, config, paths).await
+    }
+}
