@@ -6,7 +6,7 @@ use swarm_types::volume::backup::{BackupPolicy, PolicyChange};
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct BackupFlags {
     /// Back up the volume hourly, daily, weekly, monthly, or on a cron schedule such as "30 2 * * *"; in UTC, or as in
-    /// "CRON_TZ=Europe/Berlin daily"; off: only on request
+    /// "CRON_TZ=Europe/Berlin daily"; off: only on request [default: daily, if the cluster has a backup target]
     #[arg(long, value_name = "SCHEDULE")]
     pub backup: Option<String>,
     /// Backups to keep: the latest one for each of the given number of hours, days, weeks, months or years; or all [default: 7d,4w,6m]
@@ -28,6 +28,6 @@ impl BackupFlags {
             return Ok(None);
         }
         let change = PolicyChange::read(backup, keep, backup_method, dump).map_err(Failure::Usage)?;
-        Ok(Some(change.of(BackupPolicy::default())))
+        Ok(Some(change.of(BackupPolicy::undecided())))
     }
 }

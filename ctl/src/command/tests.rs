@@ -462,7 +462,7 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
         spec,
         rollback: false,
         rollback_to: 0,
-        start_empty: false,
+        start_empty: true,
     };
     let command =
         Some(swarm_ctl_cluster::dry_run::apply(vec![v1::cluster_change::Change::UpdateService(update)]));

@@ -108,6 +108,7 @@ fn objects_come_back_the_same() {
         password: "p".into(),
         login: [("SSH_KEY".into(), "k".into())].into(),
         is_refused: true,
+        default_since: swarm_types::time::Timestamp(5),
     };
     cluster.spec.address_pools = vec!["20.20.0.0/16".parse().unwrap(), "20.21.0.0/16".parse().unwrap()];
     (cluster.spec.subnet_size, cluster.spec.data_path_port) = (25, 7777);

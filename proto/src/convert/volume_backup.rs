@@ -14,13 +14,20 @@ impl From<&BackupTarget> for v1::BackupTarget {
             password: t.password.clone(),
             login: t.login.clone(),
             refused: t.is_refused,
+            default_since_ms: t.default_since.0,
         }
     }
 }
 
 impl From<v1::BackupTarget> for BackupTarget {
     fn from(t: v1::BackupTarget) -> Self {
-        BackupTarget { url: t.url, password: t.password, login: t.login, is_refused: t.refused }
+        BackupTarget {
+            url: t.url,
+            password: t.password,
+            login: t.login,
+            is_refused: t.refused,
+            default_since: Timestamp(t.default_since_ms),
+        }
     }
 }
 
@@ -29,6 +36,7 @@ impl From<&BackupPolicy> for v1::VolumeBackupPolicy {
         v1::VolumeBackupPolicy {
             schedule: p.schedule.as_ref().map(ToString::to_string).unwrap_or_default(),
             extended_schedule: String::new(),
+            has_default_schedule: p.has_default_schedule,
             keep: p.keep.to_string(),
             method: match &p.method {
                 BackupMethod::Labelled => String::new(),
@@ -49,6 +57,7 @@ impl TryFrom<v1::VolumeBackupPolicy> for BackupPolicy {
         let schedule = times.map(|text| Schedule::parse(text)).transpose();
         let keep = if p.keep.is_empty() { Ok(Keep::default()) } else { Keep::parse(&p.keep) };
         Ok(BackupPolicy {
+            has_default_schedule: p.has_default_schedule && times.is_none(),
             schedule: schedule.map_err(|e| Malformed::new("backup.schedule", e))?,
             keep: keep.map_err(|e| Malformed::new("backup.keep", e))?,
             method: BackupMethod::parse(&p.method, &p.dump)

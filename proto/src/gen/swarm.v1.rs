@@ -1075,6 +1075,9 @@ pub struct VolumeBackupPolicy {
     /// Stands for an empty `schedule`. Only managers of 0.6.0 set it, in lists of volumes.
     #[prost(string, tag = "420")]
     pub extended_schedule: ::prost::alloc::string::String,
+    /// Without a `schedule`: the cluster's default applies, instead of none.
+    #[prost(bool, tag = "1650")]
+    pub has_default_schedule: bool,
 }
 /// An entry of `/etc/hosts`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3478,6 +3481,9 @@ pub struct BackupTarget {
     /// True if a user has chosen to have no target.
     #[prost(bool, tag = "4")]
     pub refused: bool,
+    /// Time since which volumes without a decision are saved daily. 0 if they are not.
+    #[prost(uint64, tag = "1650")]
+    pub default_since_ms: u64,
 }
 /// Alerts and their receivers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6934,6 +6940,9 @@ pub struct VolumeEntry {
     /// Only in GetVolume, from 0.6.0 on.
     #[prost(message, optional, tag = "5")]
     pub companions: ::core::option::Option<VolumeCompanions>,
+    /// Time of its next backup by the cluster's default. 0 if that does not apply.
+    #[prost(uint64, tag = "1650")]
+    pub default_backup_at_ms: u64,
 }
 /// The other local volumes that the tasks of a volume write.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7255,6 +7264,9 @@ pub struct RestoreVolumeRequest {
     /// Also restores the other volumes of the same services that were backed up together with these.
     #[prost(bool, tag = "1090")]
     pub together: bool,
+    /// Accepts that other volumes of the same tasks keep their current data. Otherwise that fails with FAILED_PRECONDITION.
+    #[prost(bool, tag = "1650")]
+    pub separately: bool,
 }
 /// One of several volumes to restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -16655,6 +16667,9 @@ pub struct SaveVolumesRequest {
     /// Tags the snapshot as requested by a user.
     #[prost(bool, tag = "310")]
     pub requested: bool,
+    /// The backup fails instead of freezing the tasks for longer. 0: the node's own limit.
+    #[prost(uint64, tag = "1650")]
+    pub freeze_limit_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeDump {

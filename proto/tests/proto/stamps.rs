@@ -21,8 +21,11 @@ const UNSTAMPED: &[&str] = &[
     "StackDeclarations.external_networks",
     "StackDeclarations.external_secrets",
     "StackDeclarations.external_configs",
-    // It waives a check that an older leader does not make.
+    // They waive checks that an older leader does not make.
     "UpdateServiceRequest.start_empty",
+    "RestoreVolumeRequest.separately",
+    // No default applies before the version has risen.
+    "VolumeBackupPolicy.has_default_schedule",
     // Nodes report these in every version. An older leader drops them.
     "ContainerStatus.changed_mounts",
     "PathReport.is_volatile",

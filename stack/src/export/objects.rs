@@ -241,8 +241,8 @@ fn subnet(SubnetSpec { subnet, gateway, range, reserved }: &SubnetSpec) -> Mappi
     entry
 }
 
-fn backup_policy(BackupPolicy { schedule, keep, method }: &BackupPolicy) -> Yaml {
-    let schedule = schedule.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string);
+fn backup_policy(policy: &BackupPolicy) -> Yaml {
+    let BackupPolicy { schedule: _, keep, method, has_default_schedule } = policy;
     let mut more = Mapping::default();
     more.put_if(*keep != Keep::default(), "keep", keep.to_string());
     match method {
@@ -250,5 +250,10 @@ fn backup_policy(BackupPolicy { schedule, keep, method }: &BackupPolicy) -> Yaml
         BackupMethod::Stop => more.set("method", method.as_str()),
         BackupMethod::Dump(command) => more.set("dump", command),
     }
-    more.after("schedule", schedule)
+    if *has_default_schedule {
+        // An empty mapping would be left out.
+        more.put_if(more.is_empty(), "keep", keep.to_string());
+        return more.into();
+    }
+    more.after("schedule", policy.schedule_text())
 }

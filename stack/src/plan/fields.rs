@@ -66,8 +66,8 @@ pub(super) fn labels(old: &Labels, new: &Labels) -> Vec<Difference> {
 pub(super) fn backup(old: Option<&BackupPolicy>, new: &BackupPolicy) -> Vec<Difference> {
     let fields = |policy: &BackupPolicy| {
         let mut fields = Fields::default();
-        let schedule = policy.schedule.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string);
-        fields.put("x-backup.schedule", schedule);
+
+        fields.put("x-backup.schedule", policy.schedule_text());
         fields.put("x-backup.keep", policy.keep);
         fields.put("x-backup.method", policy.method.as_str());
         if let BackupMethod::Dump(command) = &policy.method {

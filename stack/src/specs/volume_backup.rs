@@ -104,6 +104,7 @@ fn read(node: &Node) -> Result<BackupPolicy, String> {
         None => Ok(None),
         Some(value) => value.as_text().map(Some).ok_or_else(|| format!("{key}: expected a string")),
     };
+    policy.has_default_schedule = node.get("schedule").is_none();
     if let Some(text) = text("schedule")? {
         policy.schedule = schedule(if text == "false" { "off" } else { text })?;
     }

@@ -18,6 +18,8 @@ pub struct BackupTarget {
     pub login: BTreeMap<String, String>,
     /// True if a user has decided that there is none.
     pub is_refused: bool,
+    /// Time since which volumes without a decision are saved daily; zero: they are not.
+    pub default_since: Timestamp,
 }
 
 impl BackupTarget {
@@ -89,6 +91,30 @@ pub struct BackupPolicy {
     pub keep: Keep,
     /// Method by which the files of a copy are made to fit together.
     pub method: BackupMethod,
+    /// True if no user has decided on the schedule, so that the cluster's default applies.
+    pub has_default_schedule: bool,
+}
+
+impl BackupPolicy {
+    /// Returns the policy of a volume for which nothing is set.
+    pub fn undecided() -> BackupPolicy {
+        BackupPolicy { has_default_schedule: true, ..BackupPolicy::default() }
+    }
+
+    /// True if it only says that the volume has no scheduled backups.
+    pub fn is_off(&self) -> bool {
+        let is_plain = matches!(self.method, BackupMethod::Labelled | BackupMethod::Freeze);
+        is_plain && *self == BackupPolicy { method: self.method.clone(), ..BackupPolicy::default() }
+    }
+
+    /// Returns the schedule as users set it: `off` for none, and nothing for the default.
+    pub fn schedule_text(&self) -> String {
+        match &self.schedule {
+            Some(schedule) => schedule.to_string(),
+            None if self.has_default_schedule => String::new(),
+            None => "off".to_owned(),
+        }
+    }
 }
 
 /// Method by which the files of a copy are made to fit together.
@@ -179,6 +205,7 @@ impl PolicyChange {
             schedule: self.schedule.clone().unwrap_or(policy.schedule),
             keep: self.keep.unwrap_or(policy.keep),
             method: self.method.clone().unwrap_or(policy.method),
+            has_default_schedule: policy.has_default_schedule && self.schedule.is_none(),
         }
     }
 }

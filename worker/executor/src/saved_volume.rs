@@ -109,6 +109,8 @@ pub struct SaveVolumes {
     pub is_continued: bool,
     /// True if a user has requested the copies.
     pub is_requested: bool,
+    /// Longest freeze, if it is to be shorter than the node allows.
+    pub freeze_limit: Option<std::time::Duration>,
 }
 
 /// Request to make a volume from a copy.

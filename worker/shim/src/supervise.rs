@@ -156,10 +156,8 @@ fn start(bundle: &Bundle, myself: Process, held: &mut Option<Held>) -> Result<Ru
     let (terminal, terminal_in) = config.tty.then(socket_pair).transpose()?.unzip();
     let turns = hooks::write_bundle(bundle, &config).and_then(|()| Turn::pair(&config));
     let (turn, turn_in) = turns.map_err(|e| StartFailure::setup(format!("prepare for hooks: {e}")))?;
-    let cgroup_entry = config.cgroup.make().map_err(|failure| {
-        clean(&config.cgroup);
-        StartFailure::setup(failure)
-    })?;
+    let cgroup_entry =
+        config.cgroup.make().inspect_err(|_| clean(&config.cgroup)).map_err(StartFailure::setup)?;
     let changes = Changes::open(&config.watched_mounts);
     let child = match namespace::clone(&config, cgroup_entry.clone_into_dir.as_ref().map(AsFd::as_fd)) {
         Err(e) => {

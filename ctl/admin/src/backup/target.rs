@@ -8,7 +8,9 @@ use swarm_ctl_base::confirm::confirmed;
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, text_file};
+use swarm_proto::v1::ListVolumesRequest;
 use swarm_proto::v1::{GetBackupTargetRequest, SetBackupTargetRequest, UnlockBackupTargetRequest};
+use swarm_types::time::Timestamp;
 
 use super::login::LoginFlags;
 
@@ -107,6 +109,16 @@ async fn set(args: SetArgs, client: &Client) -> Outcome {
     if found > 0 {
         let backups = if found == 1 { "backup is" } else { "backups are" };
         output::note(&format!("{found} {backups} there already: see `swarmctl backup ls --volumes`"));
+    }
+    // The target is set, even if this cannot be read.
+    let listed =
+        client.control().list_volumes(ListVolumesRequest {}).await.map(|list| list.into_inner().volumes);
+    let by_default =
+        listed.unwrap_or_default().into_iter().map(|entry| entry.default_backup_at_ms).filter(|at| *at > 0);
+    if let Some(at) = by_default.min().map(Timestamp) {
+        output::note(&format!(
+            "Volumes without a schedule are backed up daily, next at {at}. To leave one out: swarmctl volume update --backup off VOLUME"
+        ));
     }
     output::line(args.url.trim());
     Ok(())

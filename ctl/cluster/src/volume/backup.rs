@@ -18,9 +18,8 @@ use tonic::Streaming;
 pub struct Args {
     #[command(flatten)]
     shown: Shown,
-    /// Include the other volumes that the same tasks write
-    #[arg(long)]
-    together: bool,
+    #[command(flatten)]
+    together: super::together::TogetherFlags,
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
 }
@@ -37,10 +36,10 @@ pub(crate) struct Shown {
 }
 
 pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
-    let others = super::together::others(client, &args.volumes, args.together).await?;
-    let request = SaveVolumesNowRequest { volumes: [args.volumes, others].concat() };
+    let others = args.together.others(client, &args.volumes).await?;
+    let request = SaveVolumesNowRequest { volumes: [&args.volumes[..], &others].concat() };
     let steps = client.control().save_volumes_now(request).await?.into_inner();
-    let done = follow(steps, &args.shown, "saving").await?;
+    let done = follow(steps, &args.shown, "saving", &others).await?;
     // As many as there are different volumes: one may have been named twice.
     match done {
         0 => Err(Failure::Refused(
@@ -50,11 +49,12 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     }
 }
 
-/// Prints the steps until they end, and returns the number of volumes that are done.
+/// Prints the steps until they end, and returns the number of volumes that are done. `unnamed`: those that `--quiet` omits.
 pub(super) async fn follow(
     mut steps: Streaming<VolumeBackupProgress>,
     shown: &Shown,
     doing: &str,
+    unnamed: &[String],
 ) -> Outcome<usize> {
     let (mut done, mut last, mut replaced) = (0, None, Vec::new());
     loop {
@@ -80,7 +80,7 @@ pub(super) async fn follow(
             if !progress.replaced.is_empty() || !progress.replaced_snapshot_id.is_empty() {
                 replaced.push(progress.clone());
             }
-            if shown.format != "json" {
+            if shown.format != "json" && !(shown.quiet && unnamed.contains(&progress.volume)) {
                 output::line(&progress.volume);
             }
         }

@@ -36,6 +36,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
                     &known.nodes,
                     &known.copies(&nodes),
                     &known.services,
+                    known.default_backup_at,
                 );
                 let all =
                     if known.volume.failovers.is_empty() { Vec::new() } else { super::list(client).await? };

@@ -129,7 +129,7 @@ mod tests {
             // The copy on `w1` was used after the one on `m1`.
             let copy = |at| VolumeCopy { started_at: Timestamp(at), ..VolumeCopy::default() };
             volume.copies = [("m1".into(), copy(1)), ("w1".into(), copy(2))].into();
-            Known { volume, services: texts(services), nodes: texts(nodes) }
+            Known { volume, services: texts(services), nodes: texts(nodes), default_backup_at: None }
         };
         vec![
             known("data", &["db"], &["m1", "w1"]),

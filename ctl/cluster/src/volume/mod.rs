@@ -23,6 +23,7 @@ use swarm_proto::convert::Malformed;
 use swarm_proto::v1::{ListNodesRequest, ListVolumesRequest, VolumeEntry};
 use swarm_types::id::NodeId;
 use swarm_types::node::Node;
+use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeCopy};
 
 pub use r#move::move_to;
@@ -87,6 +88,8 @@ struct Known {
     services: Vec<String>,
     /// Names of the nodes that may have a copy of the data.
     nodes: Vec<String>,
+    /// Time of its next backup, if the cluster's default applies.
+    default_backup_at: Option<Timestamp>,
 }
 
 impl TryFrom<VolumeEntry> for Known {
@@ -94,7 +97,8 @@ impl TryFrom<VolumeEntry> for Known {
     fn try_from(entry: VolumeEntry) -> Result<Self, Malformed> {
         let missing = Malformed { field: "volume".into(), problem: "missing".into() };
         let volume = entry.volume.ok_or(missing)?.try_into()?;
-        Ok(Known { volume, services: entry.services, nodes: entry.node_names })
+        let default_backup_at = Some(Timestamp(entry.default_backup_at_ms)).filter(|at| !at.is_zero());
+        Ok(Known { volume, services: entry.services, nodes: entry.node_names, default_backup_at })
     }
 }
 

@@ -44,6 +44,9 @@ pub struct Args {
     /// Also restore the other volumes of the same services that were saved together with these
     #[arg(long, conflicts_with = "new_name")]
     together: bool,
+    /// Accept that the other volumes of the same services keep their current data
+    #[arg(long, conflicts_with = "together")]
+    separately: bool,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
@@ -101,13 +104,14 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         node,
         snapshots: args.cluster.is_none(),
         together: args.together,
+        separately: args.separately,
     };
     if args.dry_run {
         let format = StepFormat::of_progress(&args.shown.format);
         return dry_run::run(client, vec![Command::RestoreVolume(request)], &format).await;
     }
     let steps = client.control().restore_volume(request).await?.into_inner();
-    match follow(steps, &args.shown, "restoring").await? {
+    match follow(steps, &args.shown, "restoring", &[]).await? {
         0 if count > 1 || args.together => Err(Failure::Refused(format!(
             "lost the connection to the manager during the restore of volumes {volume}, whose tasks may stay stopped: try again"
         ))),

@@ -3,8 +3,9 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::Outcome;
 use swarm_ctl_flags::volume_backup::BackupFlags;
-use swarm_proto::v1::{GetBackupTargetRequest, GetVolumeRequest, ListVolumesRequest};
-use swarm_types::volume::Volume;
+use swarm_proto::v1::{CreateVolumeRequest, GetBackupTargetRequest, GetVolumeRequest, ListVolumesRequest};
+use swarm_types::volume::backup::BackupPolicy;
+use swarm_types::volume::{Volume, VolumeSpec};
 
 use super::Known;
 
@@ -18,6 +19,18 @@ pub(super) async fn warn(client: &Client, reference: &str, flags: &BackupFlags) 
         client.warnings.print(&warnings(&volume, has_target, flags));
         client.warnings.print(&obstacles(client, |name| name == volume.spec.annotations.name).await);
     }
+}
+
+/// Sets the backups of a volume to `off` as a deploy does, which users who are limited to stacks may do too.
+pub(super) async fn turn_off(client: &Client, reference: &str) -> Outcome {
+    let request = GetVolumeRequest { reference: reference.to_owned() };
+    let entry = client.control().get_volume(request).await?.into_inner().entry;
+    let spec = VolumeSpec {
+        backup: Some(BackupPolicy::default()),
+        ..Known::try_from(entry.unwrap_or_default())?.volume.spec
+    };
+    client.control().create_volume(CreateVolumeRequest { spec: Some((&spec).into()) }).await?;
+    Ok(())
 }
 
 /// Returns why the scheduled backups of the volumes with a wanted name cannot run.
@@ -42,6 +55,8 @@ async fn read(client: &Client, reference: &str) -> Outcome<(Volume, bool)> {
 }
 
 fn warnings(volume: &Volume, has_target: bool, flags: &BackupFlags) -> Vec<String> {
+    let has_default =
+        has_target && volume.spec.backup.as_ref().is_some_and(|policy| policy.has_default_schedule);
     let has_schedule = volume.spec.backup.as_ref().is_some_and(|policy| policy.schedule.is_some());
     let all = [
         (
@@ -53,7 +68,7 @@ fn warnings(volume: &Volume, has_target: bool, flags: &BackupFlags) -> Vec<Strin
             "is not backed up until a task of a replicated service writes to it: the copies of global services are not backed up",
         ),
         (
-            !has_schedule && flags.keep.is_some(),
+            !has_schedule && flags.keep.is_some() && !has_default,
             "keeps all its backups until it has a schedule: add --backup",
         ),
     ];

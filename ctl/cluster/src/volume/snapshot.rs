@@ -11,7 +11,7 @@ use swarm_proto::v1::{RemoveVolumeSnapshotRequest, SnapshotVolumesRequest, Snaps
 use swarm_types::time::Timestamp;
 use tonic::Code;
 
-use super::together;
+use super::together::{self, TogetherFlags};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n\
@@ -25,11 +25,10 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_long)]
     keep: Option<Duration>,
     /// Remove the snapshot with this ID or ID prefix
-    #[arg(long, value_name = "ID", conflicts_with = "keep", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["keep", "together", "separately"], value_parser = NonEmptyStringValueParser::new())]
     rm: Option<String>,
-    /// Include the other volumes that the same tasks write
-    #[arg(long, conflicts_with = "rm")]
-    together: bool,
+    #[command(flatten)]
+    together: TogetherFlags,
     /// Print only the ID
     #[arg(short, long)]
     quiet: bool,
@@ -56,7 +55,7 @@ async fn take(args: &Args, client: &Client) -> Outcome<SnapshotVolumesResponse> 
     let keep_ms = u64::try_from(args.keep.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
     let request =
         |others: &[String]| SnapshotVolumesRequest { volumes: [&args.volumes, others].concat(), keep_ms };
-    let mut others = together::others(client, &args.volumes, args.together).await?;
+    let mut others = args.together.others(client, &args.volumes).await?;
     let refusal = match client.control().snapshot_volumes(request(&others)).await {
         Err(refusal) if refusal.code() == Code::FailedPrecondition => refusal,
         result => return Ok(result?.into_inner()),

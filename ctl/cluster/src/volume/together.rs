@@ -1,4 +1,4 @@
-//! `--together` of `volume backup` and `volume snapshot`: the other volumes that the same tasks write.
+//! The other volumes that the same tasks write, which `volume backup` and `volume snapshot` save too.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +9,28 @@ use swarm_proto::v1::{GetVolumeRequest, VolumeEntry};
 
 use super::Known;
 
-/// Returns the volumes to save in addition to the named ones. Without `together` there are none, and a warning names them.
-pub(super) async fn others(client: &Client, named: &[String], together: bool) -> Outcome<Vec<String>> {
-    match companions(client, named).await {
-        Ok(Some(others)) if together => return Ok(others),
-        Ok(Some(others)) => warn(&others, "add --together to save them at the same instant"),
-        Ok(None) if together => {
-            output::warnings(&[
-                "--together has no effect, because the leader is older than 0.6.0: name all volumes"
-                    .to_owned(),
-            ]);
+/// Flags for those volumes.
+#[derive(Debug, clap::Args)]
+pub(super) struct TogetherFlags {
+    /// Include the other volumes that the same tasks write; this is the default
+    #[arg(long)]
+    together: bool,
+    /// Leave out the other volumes that the same tasks write
+    #[arg(long, conflicts_with = "together")]
+    separately: bool,
+}
+
+impl TogetherFlags {
+    /// Returns the volumes to save in addition to the named ones.
+    pub(super) async fn others(&self, client: &Client, named: &[String]) -> Outcome<Vec<String>> {
+        let (mut own, mut others) = (BTreeSet::new(), BTreeSet::new());
+        for reference in named.iter().filter(|_| !self.separately) {
+            let mut entry = entry(client, reference).await?;
+            others.extend(entry.companions.take().unwrap_or_default().names);
+            own.insert(Known::try_from(entry)?.volume.spec.annotations.name);
         }
-        Err(failure) if together => return Err(failure),
-        // The command itself reports a wrong name.
-        Ok(None) | Err(_) => {}
+        Ok(others.difference(&own).cloned().collect())
     }
-    Ok(Vec::new())
 }
 
 pub(super) fn warn(left_out: &[String], remedy: &str) {
@@ -32,18 +38,6 @@ pub(super) fn warn(left_out: &[String], remedy: &str) {
         let names = left_out.join(", ");
         output::warnings(&[format!("the same tasks write to volumes that are left out ({names}): {remedy}")]);
     }
-}
-
-/// Returns none if the manager does not report them.
-async fn companions(client: &Client, named: &[String]) -> Outcome<Option<Vec<String>>> {
-    let (mut own, mut others) = (BTreeSet::new(), BTreeSet::new());
-    for reference in named {
-        let mut entry = entry(client, reference).await?;
-        let Some(companions) = entry.companions.take() else { return Ok(None) };
-        others.extend(companions.names);
-        own.insert(Known::try_from(entry)?.volume.spec.annotations.name);
-    }
-    Ok(Some(others.difference(&own).cloned().collect()))
 }
 
 /// Returns those of the volumes for which snapshots are not turned on. Their file system decides whether they can have any.

@@ -84,7 +84,9 @@ async fn update(args: &Args, reference: &str, client: &Client) -> Outcome {
             return Err(Failure::Refused(format!("the update of volume {reference} has been cancelled")));
         }
     }
-    if let Some(request) = args.backup_request(reference) {
+    if client.is_limited() && args.backup.clone().policy()?.is_some_and(|policy| policy.is_off()) {
+        super::schedule::turn_off(client, reference).await?;
+    } else if let Some(request) = args.backup_request(reference) {
         client.control().set_volume_backup(request).await?;
         super::schedule::warn(client, reference, &args.backup).await;
     }

@@ -191,7 +191,9 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
         }
         Key::Volume(id) => match (base.volume(&id), draft.volume(&id)) {
             (None, Some(new)) => return volume(base, rights, new),
-            (Some(old), Some(new)) if owns_volume(base, rights, old) && old.spec != new.spec => {
+            (Some(old), Some(new))
+                if owns_volume(base, rights, old) && old.spec != new.spec && !opts_out(old, new) =>
+            {
                 return Err(format!(
                     "the backup, snapshot and standby settings of volume {} may not be changed: ask an admin",
                     old.spec.annotations.name
@@ -207,6 +209,14 @@ fn changed(draft: &Draft, rights: &Rights, key: Key) -> Result<(), String> {
     Err("the command would change another stack, backups or settings of the cluster: if another stack uses a \
          middleware, secret or config that it changes, ask an admin"
         .into())
+}
+
+/// True if a change only sets the backups of a volume to `off`, for which no admin has set anything.
+fn opts_out(old: &Volume, new: &Volume) -> bool {
+    let is_open = old.spec.backup.as_ref().is_none_or(|policy| policy.is_off());
+    is_open
+        && new.spec.backup.as_ref().is_some_and(|policy| policy.is_off())
+        && new.spec == swarm_types::volume::VolumeSpec { backup: new.spec.backup.clone(), ..old.spec.clone() }
 }
 
 /// True if a service of another stack stays as it is, except that its labels get domains that the user has given up, or lose

@@ -5,12 +5,13 @@
 //! Never:   decides when a volume is saved: see `volume_schedule`.
 //! Start:   [`set_target`], [`set_policy`], [`hold`], [`begin_restore`].
 //!
-//! Files in reading order: `target.rs`, `schedule.rs`, `obstacle.rs`. In other crates: `types/src/volume/backup.rs`,
+//! Files in reading order: `target.rs`, `timetable.rs`, `schedule.rs`, `obstacle.rs`. In other crates: `types/src/volume/backup.rs`,
 //! `manager/server/src/volume/backup.rs`.
 
 pub mod obstacle;
 pub mod schedule;
 mod target;
+pub mod timetable;
 
 use std::sync::Arc;
 
@@ -75,7 +76,10 @@ pub fn change_policy(
     id: &VolumeId,
     change: &PolicyChange,
 ) -> Result<BackupPolicy, Denied> {
-    let policy = draft.volume(id).and_then(|volume| volume.spec.backup.clone()).unwrap_or_default();
+    let policy = draft
+        .volume(id)
+        .and_then(|volume| volume.spec.backup.clone())
+        .unwrap_or_else(BackupPolicy::undecided);
     let policy = change.of(policy);
     set_policy(draft, id, policy.clone())?;
     Ok(policy)

@@ -1,9 +1,9 @@
 //! Held volumes: records the data that a machine brings into the cluster, from an earlier membership here or elsewhere.
 //!
-//! Reads:   the report of a new node; volumes, their tasks, nodes.
+//! Reads:   the report of a new node, or of one in a restored cluster; volumes, their tasks, nodes.
 //! Writes:  Volume: creation, `nodes`, `copies`, `generation`.
 //! Never:   prefers reported data to other data that a task of this cluster has used; takes mount options from a node.
-//! Start:   [`adopt`], and `record` for a new node.
+//! Start:   [`adopt`], [`record_after_restore`], and `record` for a new node.
 
 use swarm_types::id::{NodeId, VolumeId};
 use swarm_types::node::NodeDescription;
@@ -25,6 +25,18 @@ pub(crate) fn record(draft: &mut Draft, node: NodeId, volumes: &[HeldVolume]) {
             draft.put_volume(volume);
         }
     }
+}
+
+/// Records the volumes of a node that had no data yet when the restored backup was made. [`super::survey`] compares the others.
+pub fn record_after_restore(draft: &mut Draft, node: NodeId, volumes: &[HeldVolume]) {
+    let Some(at) = restored_at(draft, draft.now()).filter(|_| draft.node(&node).is_some()) else { return };
+    let is_unknown = |held: &&HeldVolume| {
+        draft.volume_by_name(&held.annotations.name).is_none_or(|known| {
+            !known.nodes.contains(&node) && (known.meta.created_at >= at || known.newest().is_none())
+        })
+    };
+    let unknown: Vec<HeldVolume> = volumes.iter().filter(is_unknown).cloned().collect();
+    record(draft, node, &unknown);
 }
 
 /// Makes the data that a user has selected on a node that of the volume. `generation`: that of the data, if the node reports it.
@@ -120,9 +132,11 @@ fn is_returned(view: &View, holder: &NodeId, newest: &VolumeCopy, held: &HeldVol
     is_gone && !held.task.is_empty() && (held.task == newest.task || ran_there)
 }
 
-/// True if no task has written to the copy since its node joined.
+/// True if the cluster knows of the copy only from its node: no task has written to it since that joined, or since a restore.
 fn is_brought(view: &View, holder: &NodeId, copy: &VolumeCopy) -> bool {
-    view.node(holder).is_some_and(|node| copy.started_at < node.meta.created_at)
+    let is_restored = view.cluster().is_some_and(|cluster| !cluster.restored_at.is_zero());
+    let is_reported = is_restored && copy.started_at == copy.ended_at && view.task(&copy.task).is_none();
+    is_reported || view.node(holder).is_some_and(|node| copy.started_at < node.meta.created_at)
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ impl Replacements {
     pub fn questions(&self) -> BTreeMap<NodeId, BTreeSet<Place>> {
         let mut questions = BTreeMap::<NodeId, BTreeSet<Place>>::new();
         for site in self.0.iter().flat_map(|one| one.new.iter().chain([&one.old])) {
-            for node in site.nodes_to_ask() {
+            for node in site.surveyed_nodes() {
                 questions.entry(*node).or_default().insert(site.place.clone());
             }
         }
@@ -94,9 +94,9 @@ impl Replacements {
             let new = one.new.as_ref().map_or(Contents::Empty, |new| new.contents(view, answers));
             match (old, new) {
                 (Contents::Empty, _) | (_, Contents::Files) => {}
-                (Contents::Files, Contents::Empty) => drop(refusals.insert(one.refusal(view, answers))),
+                (Contents::Files, Contents::Empty) => refusals.extend([one.refusal(view, answers)]),
                 (Contents::Unknown(why), _) | (_, Contents::Unknown(why)) => {
-                    drop(warnings.insert(one.warning(&why)))
+                    warnings.extend([one.warning(&why)]);
                 }
             }
         }

@@ -85,22 +85,7 @@ pub fn holders(view: &View, volume: &Volume) -> BTreeSet<NodeId> {
     known.copied().filter(is_member).collect()
 }
 
-/// Returns the other volumes of the tasks that would start again after a restore of this volume, each with its service.
-pub fn used_beside(view: &View, name: &str) -> BTreeMap<String, String> {
-    let mut others = BTreeMap::new();
-    for service in view.services().filter(|service| service.spec.uses_volume(&service.id, name)) {
-        for task in view.tasks_of_service(&service.id).filter(|task| task.is_wanted() && task.is_live()) {
-            let own: Vec<_> = volumes(&task.spec, Owner::of(task)).collect();
-            if own.iter().any(|volume| volume.name == name && !volume.read_only) {
-                let written = own.iter().filter(|volume| volume.name != name && !volume.read_only);
-                others.extend(written.map(|v| (v.name.to_string(), service.spec.annotations.name.clone())));
-            }
-        }
-    }
-    others
-}
-
-/// Returns the other volumes that are written together with this one, also by a service that has no running task.
+/// Returns the other volumes that are written together with this one, also by a service that has no running task. Caches are left out.
 pub fn written_with(view: &View, name: &str) -> BTreeSet<String> {
     let mut others = BTreeSet::new();
     for service in view.services().filter(|service| service.spec.uses_volume(&service.id, name)) {
@@ -108,7 +93,8 @@ pub fn written_with(view: &View, name: &str) -> BTreeSet<String> {
         let of_tasks = view.tasks_of_service(&service.id).filter(|task| task.is_wanted());
         let of_tasks = of_tasks.map(|task| (&task.spec, Owner::of(task)));
         for (spec, owner) in of_tasks.chain([(&service.spec.task, owner)]) {
-            let written = volumes(spec, owner).filter(|volume| !volume.read_only);
+            let written =
+                volumes(spec, owner).filter(|volume| !volume.read_only && volume.mount.follow.waits());
             let mut names: BTreeSet<String> = written.map(|volume| volume.name.into_owned()).collect();
             if names.remove(name) {
                 others.extend(names);

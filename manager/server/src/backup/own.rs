@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::backup::key::KeyRequest;
-use swarm_manager_core::backup::{due, outdated};
+use swarm_manager_core::backup::{Changes, due, outdated};
 use swarm_sys::file::{self, Durability};
 use swarm_types::cluster::backup_file::{EXTENSION, name};
 use swarm_types::id::ClusterId;
@@ -80,7 +80,7 @@ pub(crate) async fn run(shared: Arc<Shared>, dir: PathBuf, stop: CancellationTok
     remove_unfinished(&dir);
     let own = list(&dir).unwrap_or_default().into_iter().find(|backup| backup.cluster == shared.cluster);
     let (mut newest, mut pause) = (own.map(|backup| (backup.made_at, backup.authority)), LOOK);
-    let mut copies = Copies::default();
+    let (mut copies, mut changes) = (Copies::default(), Changes::default());
     while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
         pause = LOOK;
         if let Some((made_at, _)) = &newest {
@@ -88,7 +88,7 @@ pub(crate) async fn run(shared: Arc<Shared>, dir: PathBuf, stop: CancellationTok
             // Dropped when this manager stops; the next leader copies its own.
             let _stopped = stop.run_until_cancelled(copies.copy(&shared, &path)).await;
         }
-        match make_if_due(&shared, &dir, newest.as_ref()).await {
+        match make_if_due(&shared, &dir, newest.as_ref(), &mut changes).await {
             Ok(made) => {
                 newest = made.or(newest);
                 shared.backup_trouble.note_making(None);
@@ -109,6 +109,7 @@ async fn make_if_due(
     shared: &Arc<Shared>,
     dir: &Path,
     newest: Option<&(Timestamp, String)>,
+    changes: &mut Changes,
 ) -> io::Result<Option<(Timestamp, String)>> {
     let (status, view, now) = (shared.raft.status(), shared.state.view(), shared.now());
     // Without a leader the state of this manager may be old.
@@ -117,7 +118,8 @@ async fn make_if_due(
     // Nodes that trust another authority now would not come back to a cluster from an earlier backup.
     let newest = newest.filter(|(_, before)| *before == authority).map(|(made_at, _)| *made_at);
     let has_place = !cluster.backup_target.url.is_empty();
-    if due(newest, cluster.meta.created_at, has_place, now) > now {
+    let has_changed = newest.is_some() && changes.is_due(&view, now);
+    if due(newest, cluster.meta.created_at, has_place, now) > now && !has_changed {
         return Ok(None);
     }
     if cluster.backup_keys.0.is_empty() {
@@ -134,6 +136,7 @@ async fn make_if_due(
         return Ok(None);
     }
     let made_at = make(shared, dir).await?.1;
+    changes.saved(&view);
     Ok(Some((made_at, authority)))
 }
 
@@ -171,7 +174,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use swarm_backup::{About, Key};
-    use swarm_manager_core::backup::{NEWEST, PERIOD, WEEKS};
+    use swarm_manager_core::backup::{PERIOD, WEEKS};
 
     use super::*;
 
@@ -217,7 +220,8 @@ mod tests {
         remove_outdated(dir.path(), &"c1".into()).unwrap();
         let found = list(dir.path()).unwrap();
         let count = |cluster: &str| found.iter().filter(|b| b.cluster == cluster.into()).count();
-        assert!((NEWEST + 1..=NEWEST + WEEKS).contains(&count("c1")), "{}", count("c1"));
+        let of_a_week = 14;
+        assert!((of_a_week + 1..=of_a_week + WEEKS).contains(&count("c1")), "{}", count("c1"));
         assert_eq!((count("c2"), found[0].made_at), (60, start.plus(PERIOD * 59)));
         assert!(dir.path().join("notes.txt").exists() && dir.path().join("broken.swb").exists());
         let mode = fs::metadata(&found[0].path).unwrap().permissions().mode();

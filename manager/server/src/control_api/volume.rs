@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::store::{Draft, View};
+use swarm_manager_core::volume::backup::timetable::{Basis, Timetable};
 use swarm_manager_core::volume::control::Choice;
 use swarm_manager_core::volume::standby::{self, Settings};
 use swarm_manager_core::{control, volume};
@@ -28,14 +29,16 @@ const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
 
 fn entry(view: &View, volume: &Volume) -> v1::VolumeEntry {
     let name = |id: &NodeId| view.node(id).map_or(id.to_string(), |node| node.display_name().to_owned());
+    let by_default = Timetable::of(view, volume).filter(|timetable| timetable.basis != Basis::Chosen);
     v1::VolumeEntry {
         volume: Some(volume.into()),
         services: volume::control::services_with(view, &volume.spec.annotations.name),
         node_names: volume.nodes.iter().map(name).collect(),
-        backup_obstacle: volume::backup::obstacle::of(view, volume)
+        backup_obstacle: volume::backup::obstacle::text(view, volume)
             .map(|why| format!("volume {} {why}", volume.spec.annotations.name))
             .unwrap_or_default(),
         companions: None,
+        default_backup_at_ms: by_default.map_or(0, |timetable| timetable.due_at(volume).0),
     }
 }
 

@@ -213,6 +213,7 @@ pub(super) fn full_volume() -> Volume {
     let annotations = Annotations { name: "data".into(), ..Default::default() };
     let options = [("type".into(), "nfs".into())].into();
     let policy = BackupPolicy {
+        has_default_schedule: false,
         schedule: Some(Schedule::parse("30 2 * * 1-5").unwrap()),
         keep: Keep::parse("24h,2y").unwrap(),
         method: BackupMethod::Dump("pg_dump app".into()),

@@ -108,8 +108,7 @@ fn check_backups(h: &Hosts, deploy: &str) {
     std::fs::create_dir(&target).unwrap();
     h.ok("m1", "volume update --backup off app_keys");
     h.ok("m1", &format!("backup target set {}", target.display()));
-    let alone = h.ctl("m1", "volume backup -q app_keys");
-    assert!(alone.out == "app_keys\n" && alone.err.contains("left out (app_more)"), "{alone}");
-    let together = h.ok("m1", "volume backup -q --together app_keys");
+    assert_eq!(h.ok("m1", "volume backup --separately app_keys"), "app_keys\n");
+    let together = h.ok("m1", "volume backup --together app_keys");
     assert!(together.contains("app_keys") && together.contains("app_more"), "{together}");
 }

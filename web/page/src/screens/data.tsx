@@ -124,7 +124,7 @@ export function Data() {
 }
 
 function volumeCells(
-  { name, volume, services, isShared, nodeId }: VolumeView,
+  { name, volume, services, isShared, isScheduled, nodeId }: VolumeView,
   snapshots?: Map<string, number>,
 ) {
   const { standby, backups, spec } = volume;
@@ -159,12 +159,7 @@ function volumeCells(
       problem={standby?.error || standby?.obstacle}
       isDue={standby !== undefined}
     />,
-    <Age
-      kind="backup"
-      at={backupAt}
-      problem={backups?.error}
-      isDue={!!(spec?.backup?.schedule || spec?.backup?.extendedSchedule)}
-    />,
+    <Age kind="backup" at={backupAt} problem={backups?.error} isDue={isScheduled} />,
     marks.length > 0 && (
       <span class="ages" aria-hidden="true">
         {marks.map(([kind, at]) => (

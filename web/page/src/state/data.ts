@@ -20,6 +20,8 @@ export interface VolumeView {
   volume: Volume;
   services: string[];
   isShared: boolean;
+  /** True if it has a backup schedule, or the cluster's default applies. */
+  isScheduled: boolean;
   /** The node with the newest data; empty if no task has used it. */
   nodeId: string;
 }
@@ -27,14 +29,15 @@ export interface VolumeView {
 export const nameOf = (object?: { spec?: { annotations?: { name: string } } }) =>
   object?.spec?.annotations?.name ?? "";
 
-function viewOf({ volume, services }: VolumeEntry): VolumeView[] {
+function viewOf({ volume, services, defaultBackupAtMs }: VolumeEntry): VolumeView[] {
   if (!volume) return [];
   const copies = volume.copies.filter((copy) => copy.startedAtMs > volume.emptiedAtMs);
   const [newest] = copies.sort((a, b) => Number(b.startedAtMs - a.startedAtMs));
   const isShared = SHARED.includes(volume.spec?.options.type ?? "");
-  return [
-    { name: nameOf(volume), volume, services, isShared, nodeId: isShared ? "" : (newest?.nodeId ?? "") },
-  ];
+  const policy = volume.spec?.backup;
+  const isScheduled = !!(policy?.schedule || policy?.extendedSchedule || defaultBackupAtMs);
+  const nodeId = isShared ? "" : (newest?.nodeId ?? "");
+  return [{ name: nameOf(volume), volume, services, isShared, isScheduled, nodeId }];
 }
 
 /** Each list has its own result, because only volumes, addresses and networks can be read without a leader. */

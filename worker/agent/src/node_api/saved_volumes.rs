@@ -46,6 +46,8 @@ pub(super) async fn save(
         commands: request.commands.into_iter().collect(),
         is_continued: request.continued,
         is_requested: request.requested,
+        freeze_limit: (request.freeze_limit_ms > 0)
+            .then(|| std::time::Duration::from_millis(request.freeze_limit_ms)),
     };
     let events = executor.volumes().saved().save(save);
     let answer = |event| v1::SaveVolumesResponse {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_types::task::Task;
-use swarm_types::volume::directory::loss_advice;
+use swarm_types::volume::directory::{is_watched, loss_advice};
 use swarm_worker_executor::{ExecError, Missing};
 use swarm_worker_shim::record;
 use swarm_worker_volume::path_check::PathState;
@@ -12,6 +12,12 @@ use super::{RuntimeExecutor, temporary};
 
 /// Time limit for the report on a path that has just responded.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Returns the targets of the mounts whose first write the supervisor records.
+pub(super) fn watched(task: &Task) -> Vec<String> {
+    let mounts = task.spec.container.mounts.iter().filter(|mount| is_watched(mount));
+    mounts.map(|mount| mount.target.clone()).collect()
+}
 
 impl RuntimeExecutor {
     /// Fails if a directory has lost the files that the managers know of, as when its disk is not mounted.

@@ -5,17 +5,26 @@ use std::path::{Path, PathBuf};
 
 use swarm_types::container::Mount;
 use swarm_types::container::volume::is_in_writable_mount;
+use swarm_types::task::Task;
+use swarm_worker_core::image_config::ImageConfig;
 use swarm_worker_executor::ExecError;
 use swarm_worker_image::Image;
 use swarm_worker_image::view::View;
 
 use super::RuntimeExecutor;
+use super::config::image_config;
 
-/// Returns the volumes of an image that are part of one of the mounts; none if it declares no volume.
-pub(super) fn in_mounts(image: &Image, mounts: &[Mount]) -> Option<Vec<String>> {
-    let (view, declared) = (View::of_layers(&image.layers), &image.config.volumes);
-    let is_part = |path: &&String| is_in_writable_mount(mounts, path) && is_empty(&view, path);
-    (!declared.is_empty()).then(|| declared.iter().filter(is_part).cloned().collect())
+/// Returns the settings of an image without the volumes that are part of one of the mounts, and those volumes. They are none if
+/// it declares no volume, and for a standalone container.
+pub(super) fn split(task: &Task, image: &Image, mounts: &[Mount]) -> (ImageConfig, Option<Vec<String>>) {
+    let mut config = image_config(image);
+    if task.is_standalone() || config.volumes.is_empty() {
+        return (config, None);
+    }
+    let view = View::of_layers(&image.layers);
+    let is_part = |path: &mut String| is_in_writable_mount(mounts, path) && is_empty(&view, path);
+    let parts = config.volumes.extract_if(.., is_part).collect();
+    (config, Some(parts))
 }
 
 /// False if the image has files there, such as `node_modules` below the mount of a checkout, or a link that leads elsewhere.

@@ -2,18 +2,17 @@
 
 use swarm_types::container::MountKind;
 use swarm_types::task::Task;
-use swarm_types::volume::directory::is_watched;
 use swarm_worker_core::container::{ContainerPlan, plan};
 use swarm_worker_core::image_config::{Process, merge};
 use swarm_worker_executor::{ExecError, Missing};
 use swarm_worker_image::Image;
-use swarm_worker_shim::config::LogTarget;
+use swarm_worker_shim::config::{ContainerConfig, LogTarget};
 use swarm_worker_volume::path_check::PathState;
 
-use super::config::{config, image_config};
+use super::config::config;
 use super::log_target::{self, Origin};
 use super::work::Operation;
-use super::{RuntimeExecutor, fatal, image_volume, isolation, lease, networks, temporary};
+use super::{RuntimeExecutor, directory, fatal, image_volume, isolation, lease, networks, temporary};
 use crate::container::{Cause, Containers, CreateError, State};
 use crate::user_namespace::allow_tun;
 
@@ -51,10 +50,7 @@ impl RuntimeExecutor {
         Box::pin(self.check_filled(task)).await?;
         self.check_sources(&plan).await?;
         let shared = networks::share(&self.containers, &mut plan)?;
-        let mut wanted = image_config(&image);
-        let image_directories =
-            image_volume::in_mounts(&image, &plan.mounts).filter(|_| !task.is_standalone());
-        wanted.volumes.retain(|path| !image_directories.iter().flatten().any(|own| own == path));
+        let (wanted, image_directories) = image_volume::split(task, &image, &plan.mounts);
         let process = merge(&plan, &wanted).map_err(fatal)?;
         let log_target = self.log_target(task, &plan, &process, &image).map_err(ExecError::Fatal)?;
         let data = self.data.make(task, &self.facts(), &process.env)?;
@@ -72,9 +68,7 @@ impl RuntimeExecutor {
         (config.console, config.log_target) = (task.is_standalone(), log_target);
         if !task.is_standalone() {
             lease::apply(&plan.mounts, &mut config);
-            config.image_directories = image_directories;
-            let watched = task.spec.container.mounts.iter().filter(|mount| is_watched(mount));
-            config.watched_mounts = watched.map(|mount| mount.target.clone()).collect();
+            (config.image_directories, config.watched_mounts) = (image_directories, directory::watched(task));
         }
         let kernel_limits = containers.kernel_limits(&task.spec.standalone.kernel_limits);
         config.limits.files = kernel_limits.map_err(ExecError::Fatal)?.0;
@@ -82,10 +76,21 @@ impl RuntimeExecutor {
         Box::pin(self.confine(&id, &plan, &mut config)).await?;
         let mut config = isolation::add_devices(&plan.spec.standalone.isolation, config).await?;
         allow_tun(&mut config);
+        self.create(containers, &id, config, is_again).await
+    }
+
+    /// Creates the container. `is_again`: it has files already.
+    async fn create(
+        &self,
+        containers: &Containers,
+        id: &str,
+        config: ContainerConfig,
+        is_again: bool,
+    ) -> Result<(), ExecError> {
         let making = async {
             match is_again {
-                true => containers.renew(&id, config).await,
-                false => containers.create(&id, config).await,
+                true => containers.renew(id, config).await,
+                false => containers.create(id, config).await,
             }
         };
         let made = self.containers.work.time(Operation::Create, making).await;

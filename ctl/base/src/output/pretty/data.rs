@@ -1,6 +1,7 @@
 //! Summaries of secrets, configs and volumes.
 
 use swarm_types::data::{DataKind, DataObject};
+use swarm_types::time::Timestamp;
 use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
 use swarm_types::volume::{LOCAL, Volume};
 
@@ -34,8 +35,14 @@ pub fn data(object: &DataObject, services: &[String], versions: &[DataObject]) -
 }
 
 /// Returns the summary of a volume. `nodes`: names of the nodes that may have a copy. `copies`: a line for each copy of
-/// known age, newest first. `services`: names of the services that use it.
-pub fn volume(volume: &Volume, nodes: &[String], copies: &[String], services: &[String]) -> String {
+/// known age, newest first. `services`: names of the services that use it. `default_at`: its next backup by the cluster's default.
+pub fn volume(
+    volume: &Volume,
+    nodes: &[String],
+    copies: &[String],
+    services: &[String],
+    default_at: Option<Timestamp>,
+) -> String {
     let mut out = Sheet(String::new());
     let spec = &volume.spec;
     out.line("Name:", &spec.annotations.name);
@@ -57,8 +64,16 @@ pub fn volume(volume: &Volume, nodes: &[String], copies: &[String], services: &[
         out.line(" Copy:", copy);
     }
     out.some("Used by:", &services.join(" "));
-    if let Some(BackupPolicy { schedule, keep, method }) = &spec.backup {
-        let schedule = schedule.as_ref().map_or_else(|| "on request".to_owned(), ToString::to_string);
+    let policy = spec
+        .backup
+        .clone()
+        .or(default_at.map(|_| BackupPolicy { method: BackupMethod::Freeze, ..BackupPolicy::undecided() }));
+    if let Some(BackupPolicy { schedule, keep, method, has_default_schedule: _ }) = &policy {
+        let schedule = match (schedule, default_at) {
+            (Some(schedule), _) => schedule.to_string(),
+            (None, Some(at)) => format!("daily by default, next at {at}"),
+            (None, None) => "on request".to_owned(),
+        };
         let method = match method {
             BackupMethod::Labelled => "freeze, unless a label requests stop",
             method => method.as_str(),

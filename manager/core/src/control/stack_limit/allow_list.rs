@@ -392,6 +392,7 @@ pub(super) fn data(rights: &Rights, old: Option<&DataSpec>, new: &DataSpec) -> O
 /// Returns a setting of a new volume that the user may not have.
 pub(super) fn volume(rights: &Rights, spec: &VolumeSpec) -> Option<String> {
     let VolumeSpec { annotations, driver, options, backup, snapshots: _, standby: _ } = spec;
-    let is_plain = options.is_empty() && is_local(driver) && backup.is_none();
+    let is_plain =
+        options.is_empty() && is_local(driver) && backup.as_ref().is_none_or(|policy| policy.is_off());
     first([(!is_plain, "a driver, options or backups")]).or_else(|| label(rights, None, &annotations.labels))
 }

@@ -180,6 +180,24 @@ fn objects_of_others_are_not_changed_or_taken() {
 }
 
 #[test]
+fn backups_may_be_turned_off_unless_an_admin_has_scheduled_them() {
+    use swarm_types::volume::backup::BackupPolicy;
+    let daily = BackupPolicy {
+        schedule: swarm_types::time::schedule::Schedule::parse("daily").ok(),
+        ..Default::default()
+    };
+    let with = |backup: Option<&BackupPolicy>| {
+        let mut volume = stored("shop");
+        volume.spec.backup = backup.cloned();
+        volume
+    };
+    let off = BackupPolicy::default();
+    assert_eq!(verdict(None, |draft| draft.put_volume(with(Some(&off)))), "");
+    assert!(verdict(None, |draft| draft.put_volume(with(Some(&daily)))).contains("ask an admin"));
+    assert!(!super::opts_out(&with(Some(&daily)), &with(Some(&off))));
+}
+
+#[test]
 fn a_service_with_privileges_is_only_scaled_and_restarted() {
     let before = web("shop", |task| task.container.privileges.host_pid = true);
     let mut after = before.clone();

@@ -15,6 +15,7 @@ use super::rule::Condition;
 use crate::store::View;
 use crate::volume::backup::obstacle::{self, Obstacle};
 use crate::volume::backup::schedule::late_since;
+use crate::volume::backup::timetable::Timetable;
 use crate::volume::control::services_with;
 
 /// Time for which a backup fails before that is an alert: it is tried again and again.
@@ -30,14 +31,14 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
         found.push((AlertKey { kind, subject }, condition));
     };
     let Some(target) = view.cluster().map(|cluster| &cluster.backup_target) else { return found };
-    if target.url.is_empty() {
+    if target.url.is_empty() && !target.is_refused {
         let has_data = |volume: &Volume| {
             let age = now.since(volume.meta.created_at);
             volume.newest().is_some() && volume.spec.options.is_empty() && age >= TRIED_OUT
                 || obstacle::of(view, volume).is_some()
         };
         let count = view.volumes().filter(|volume| has_data(volume)).count();
-        if count > 0 && !target.is_refused {
+        if count > 0 {
             let risk = match count {
                 1 => "1 volume has data that would be lost with its node".to_owned(),
                 _ => format!("{count} volumes have data that would be lost with their node"),
@@ -52,15 +53,22 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<(AlertKey, Conditio
     }
     for volume in view.volumes() {
         let name = &volume.spec.annotations.name;
-        if let Some(obstacle) = obstacle::of(view, volume).or_else(|| without_service(view, volume, now)) {
+        let is_due = |obstacle: &Obstacle| {
+            *obstacle != Obstacle::Undecided || now.since(volume.meta.created_at) >= TRIED_OUT
+        };
+        if let Some(obstacle) =
+            obstacle::of(view, volume).filter(is_due).or_else(|| without_service(view, volume, now))
+        {
             add(AlertKind::BackupLate, volume.id.to_string(), name, format!("it {obstacle}"));
             continue;
         }
-        let Some(last) = late_since(volume, now).or_else(|| failing_since(volume, now)) else { continue };
+        if late_since(view, volume, now).is_none() && !is_failing(view, volume, now) {
+            continue;
+        }
         let backups = &volume.backups;
         let newest = match backups.newest.is_zero() {
             true => "it has no backup".to_owned(),
-            false => format!("its newest backup is from {last}"),
+            false => format!("its newest backup is from {}", backups.newest),
         };
         let why = if backups.error.is_empty() { String::new() } else { format!(": {}", backups.error) };
         add(AlertKind::BackupLate, volume.id.to_string(), name, format!("{newest}{why}"));
@@ -76,16 +84,10 @@ fn without_service(view: &View, volume: &Volume, now: Timestamp) -> Option<Obsta
         .then_some(Obstacle::NoWriter)
 }
 
-/// Returns the time of the newest copy of a volume if a later one was due and fails: a month may pass until it is late.
-fn failing_since(volume: &Volume, now: Timestamp) -> Option<Timestamp> {
-    let schedule = volume.spec.backup.as_ref()?.schedule.as_ref()?;
-    let backups = &volume.backups;
-    // The first one is due at once.
-    let (last, due) = match backups.newest.is_zero() {
-        true => (backups.since, backups.since),
-        false => (backups.newest, schedule.next(backups.newest)),
-    };
-    (!backups.error.is_empty() && due.plus(FAILING) <= now).then_some(last)
+/// True if a backup was due and fails: a month may pass until it is late.
+fn is_failing(view: &View, volume: &Volume, now: Timestamp) -> bool {
+    !volume.backups.error.is_empty()
+        && Timetable::of(view, volume).is_some_and(|timetable| timetable.due_at(volume).plus(FAILING) <= now)
 }
 
 #[cfg(test)]
@@ -170,6 +172,10 @@ mod tests {
             panic!("one alert")
         };
         assert!(text.starts_with("1 volume has data"), "{text}");
-        assert_eq!(alerts("", true, HOUR * 25), []);
+        assert_eq!(alerts_of("", "", ("", true), HOUR * 25), []);
+        let [(AlertKind::BackupLate, text)] = &alerts("", true, Duration::ZERO)[..] else {
+            panic!("one alert")
+        };
+        assert!(text.contains("until a backup target is set"), "a schedule still cannot run: {text}");
     }
 }

@@ -75,8 +75,7 @@ pub(super) fn volume(volume: &Volume, view: &View, is_by_user: bool) -> Fields {
         fields.list("copies", holders.into_iter().map(|node| view.node_name(node)));
     }
     if let Some(policy) = &volume.spec.backup {
-        let schedule = policy.schedule.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string);
-        fields.show("x-backup.schedule", schedule);
+        fields.show("x-backup.schedule", policy.schedule_text());
         fields.show("x-backup.keep", policy.keep);
         fields.show("x-backup.method", policy.method.as_str());
         if let BackupMethod::Dump(command) = &policy.method {

@@ -1,4 +1,4 @@
-//! Obstacle: settings with which the scheduled backups of a volume can never run.
+//! Obstacle: settings with which a volume gets no scheduled backups, although no user has turned them off.
 //!
 //! Reads:   a volume, the services that mount it, the backup target.
 //! Writes:  nothing.
@@ -13,13 +13,16 @@ use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::volume::Volume;
 use swarm_types::volume::backup::BackupMethod;
 
+use super::timetable::{Basis, DEFAULT_FREEZE, Timetable, is_undecided};
 use crate::store::View;
 
 /// Reason why a volume gets no scheduled backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The cluster has no backup target, and no user has opted out.
+    /// The cluster has no backup target.
     NoTarget,
+    /// The volume has data and no schedule, in a cluster without the default.
+    Undecided,
     /// The volume is a mount of a device or a file server.
     HasOptions,
     /// Only global services and readers mount it, so no copy is the newest.
@@ -32,6 +35,9 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Obstacle::NoTarget => "is not backed up until a backup target is set: `swarmctl backup target set URL`",
+            Obstacle::Undecided => {
+                "has data and is not backed up: set a schedule with `swarmctl volume update --backup daily VOLUME` or `x-backup: daily`"
+            }
             Obstacle::HasOptions => "is not backed up, because it is mounted with options: back up its storage, and turn the schedule off",
             Obstacle::NoWriter => {
                 "is not backed up until a task of a replicated service writes to it: the copies of global services are not backed up"
@@ -41,12 +47,30 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Returns the obstacle of a volume with a backup schedule.
+/// Returns why `check` fails for the backups of a volume, as text that follows its name. No user has chosen the default, so its
+/// failure counts at once.
+pub fn text(view: &View, volume: &Volume) -> Option<String> {
+    let failure = || {
+        let error = Some(&volume.backups.error).filter(|error| !error.is_empty())?;
+        Timetable::of(view, volume).filter(|timetable| timetable.basis != Basis::Chosen)?;
+        Some(format!(
+            "has no current backup: {error}. Without a schedule, a backup pauses tasks for at most {} s. If that is too short, \
+             use `swarmctl volume update --snapshots`, or allow more with `--backup daily`",
+            DEFAULT_FREEZE.as_secs()
+        ))
+    };
+    of(view, volume).map(|obstacle| obstacle.to_string()).or_else(failure)
+}
+
+/// Returns the obstacle of a volume.
 pub fn of(view: &View, volume: &Volume) -> Option<Obstacle> {
-    let policy = volume.spec.backup.as_ref().filter(|policy| policy.schedule.is_some())?;
     let (name, target) = (&volume.spec.annotations.name, &view.cluster()?.backup_target);
+    let Some(policy) = volume.spec.backup.as_ref().filter(|policy| policy.schedule.is_some()) else {
+        let lacks_default = !target.url.is_empty() && target.default_since.is_zero();
+        return (lacks_default && is_undecided(view, volume)).then_some(Obstacle::Undecided);
+    };
     if target.url.is_empty() {
-        return (!target.is_refused).then_some(Obstacle::NoTarget);
+        return Some(Obstacle::NoTarget);
     }
     if !volume.spec.options.is_empty() {
         return Some(Obstacle::HasOptions);

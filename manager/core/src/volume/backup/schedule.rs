@@ -18,12 +18,13 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
-use swarm_types::volume::backup::{BackupMethod, BackupPolicy};
+use swarm_types::volume::backup::BackupMethod;
 use swarm_types::volume::backup_command::is_stopped;
 
 use crate::store::View;
 use crate::volume::anonymous;
 use crate::volume::backup::Saved;
+use crate::volume::backup::timetable::{Basis, DEFAULT_FREEZE, Timetable};
 use crate::volume::control::users;
 
 /// Least time for which a copy stays that a user has requested.
@@ -37,12 +38,16 @@ const FIRST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 /// Volumes that are saved at one moment.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
     /// Node that has the newest data of all of them.
     pub node: NodeId,
     /// Ids of the volumes, in order.
     pub volumes: Vec<VolumeId>,
+    /// Never [`BackupMethod::Labelled`].
+    pub method: BackupMethod,
+    /// Longest freeze; none: a user has asked for the backup, so the node's own limit applies.
+    pub freeze_limit: Option<Duration>,
 }
 
 /// Returns the backups that are due: at most one job for each volume. Volumes of one task are saved together, so that the data
@@ -51,23 +56,46 @@ pub fn due(view: &View, now: Timestamp) -> Vec<Job> {
     if view.cluster().is_none_or(|cluster| cluster.backup_target.url.is_empty()) {
         return Vec::new();
     }
+    let mut due: Vec<(Basis, &Arc<Volume>)> = Vec::new();
+    for volume in view.volumes() {
+        let timetable = Timetable::of(view, volume).filter(|timetable| timetable.next(volume, now) <= now);
+        due.extend(timetable.map(|timetable| (timetable.basis, volume)));
+    }
+    // A chosen schedule decides on the method of its companions.
+    due.sort_by_key(|(basis, _)| *basis != Basis::Chosen);
     let mut known = BTreeSet::new();
     let mut jobs = Vec::new();
-    for volume in view.volumes().filter(|volume| next(volume, now).is_some_and(|at| at <= now)) {
+    for (basis, volume) in due {
         let Some(node) = source(view, volume).filter(|_| !known.contains(&volume.id)) else { continue };
-        let others = companions(view, volume, node);
-        known.extend(others.iter().copied());
-        jobs.push(Job { node, volumes: others.into_iter().collect() });
+        let method = match (basis, &volume.spec.backup) {
+            // The default stops no task for a label that was written for another program.
+            (Basis::Default { .. }, None) => BackupMethod::Freeze,
+            _ => method(view, volume),
+        };
+        let mut volumes = companions(view, volume, node, &method);
+        volumes.retain(|id| known.insert(*id));
+        let freeze_limit = (basis != Basis::Chosen).then_some(DEFAULT_FREEZE);
+        jobs.push(Job { node, volumes: volumes.into_iter().collect(), method, freeze_limit });
     }
     jobs
 }
 
-/// Returns the time of the next backup of a volume; none if it has no schedule.
-fn next(volume: &Volume, now: Timestamp) -> Option<Timestamp> {
-    let schedule = volume.spec.backup.as_ref()?.schedule.as_ref()?;
-    let newest = volume.backups.newest;
-    // Zero: the first one is made at once. In the future: a clock was wrong.
-    Some(if newest.is_zero() || newest > now { Timestamp::ZERO } else { schedule.next(newest) })
+/// Returns the jobs for volumes that a user names, each with its node. Those of one node are saved at one moment, unless by a dump.
+pub fn requested(view: &View, volumes: &[(&Volume, NodeId)]) -> Vec<Job> {
+    let mut jobs: BTreeMap<(NodeId, Option<VolumeId>), Job> = BTreeMap::new();
+    for &(volume, node) in volumes {
+        let method = method(view, volume);
+        let alone = matches!(method, BackupMethod::Dump(_)).then_some(volume.id);
+        let new = || Job { node, volumes: Vec::new(), method: method.clone(), freeze_limit: None };
+        let job = jobs.entry((node, alone)).or_insert_with(new);
+        if method == BackupMethod::Stop {
+            job.method = method;
+        }
+        if !job.volumes.contains(&volume.id) {
+            job.volumes.push(volume.id);
+        }
+    }
+    jobs.into_values().collect()
 }
 
 /// Returns the node from which a volume can be saved now.
@@ -77,19 +105,17 @@ fn source(view: &View, volume: &Volume) -> Option<NodeId> {
     is_ready.then_some(node)
 }
 
-/// Returns a volume with the scheduled volumes of its tasks that are saved in the same way.
-fn companions(view: &View, volume: &Volume, node: NodeId) -> BTreeSet<VolumeId> {
+/// Returns a volume with the scheduled volumes of its tasks that can be saved by the `wanted` method.
+fn companions(view: &View, volume: &Volume, node: NodeId, wanted: &BackupMethod) -> BTreeSet<VolumeId> {
     let mut found = BTreeSet::from([volume.id]);
-    let wanted = method(view, volume);
     if matches!(wanted, BackupMethod::Dump(_)) {
         return found;
     }
     for task in users(view, &volume.spec.annotations.name).iter().filter(|task| task.node == node) {
         let of_task = volumes(&task.spec, Owner::of(task)).filter_map(|used| view.volume_by_name(&used.name));
         let fits = |other: &&Arc<Volume>| {
-            let policy = other.spec.backup.as_ref();
-            policy.is_some_and(|policy| policy.schedule.is_some())
-                && method(view, other) == wanted
+            Timetable::of(view, other).is_some()
+                && (other.spec.backup.is_none() || method(view, other) == *wanted)
                 && source(view, other) == Some(node)
         };
         found.extend(of_task.filter(fits).map(|other| other.id));
@@ -198,16 +224,19 @@ pub fn chosen(copies: &[Found], id: &str, until: Timestamp) -> Result<String, No
 /// same repository. `new`: the copy that was just made, which stays even if the clock of its node is wrong.
 ///
 /// A copy neither goes nor counts while it is younger than the shortest period of the policy, or than a week if a user has
-/// requested it: the newest one of a day may have what was just broken.
-pub fn outdated(volume: &Volume, found: &[Found], new: &str, now: Timestamp) -> Vec<String> {
+/// requested it: the newest one of a day may have what was just broken. The default deletes only the copies that it has made.
+pub fn outdated(view: &View, volume: &Volume, found: &[Found], new: &str, now: Timestamp) -> Vec<String> {
     // Without a schedule each copy was requested by a user.
-    let policy = volume.spec.backup.as_ref().filter(|policy| policy.schedule.is_some());
-    let Some(BackupPolicy { keep, .. }) = policy else { return Vec::new() };
+    let Some(Timetable { keep, basis, .. }) = Timetable::of(view, volume) else { return Vec::new() };
+    let is_of_schedule = |copy: &&Found| match basis {
+        Basis::Chosen => true,
+        Basis::Default { since } => !copy.is_requested && copy.at >= since,
+    };
     let is_counted = |copy: &&Found| {
         let least = if copy.is_requested { keep.step().max(REQUESTED_STAY) } else { keep.step() };
         copy.id != new && volume.backups.copies.contains_key(&copy.id) && copy.at.plus(least) <= now
     };
-    let own: Vec<&Found> = found.iter().filter(is_counted).collect();
+    let own: Vec<&Found> = found.iter().filter(is_of_schedule).filter(is_counted).collect();
     let outdated = keep.outdated(&own.iter().map(|copy| copy.at).collect::<Vec<_>>());
     own.into_iter().filter(|copy| outdated.contains(&copy.at)).map(|copy| copy.id.clone()).collect()
 }
@@ -230,11 +259,9 @@ pub fn test_due(view: &View, now: Timestamp) -> Option<Saved> {
 
 /// Returns the time of the newest copy of a volume if it is older than two periods of its schedule. Without a copy, the time
 /// since which there should be one.
-pub fn late_since(volume: &Volume, now: Timestamp) -> Option<Timestamp> {
-    let schedule = volume.spec.backup.as_ref()?.schedule.as_ref()?;
-    volume.newest()?;
-    let backups = &volume.backups;
-    let last = if backups.newest.is_zero() { backups.since } else { backups.newest };
+pub fn late_since(view: &View, volume: &Volume, now: Timestamp) -> Option<Timestamp> {
+    let timetable = Timetable::of(view, volume).filter(|_| volume.newest().is_some())?;
+    let (schedule, last) = (&timetable.schedule, timetable.last(volume));
     let is_late = schedule.next(schedule.next(last)).plus(MARGIN) <= now;
     is_late.then_some(last)
 }

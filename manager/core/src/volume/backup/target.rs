@@ -7,13 +7,16 @@
 
 use std::sync::Arc;
 
+use swarm_types::cluster::version::Version;
 use swarm_types::volume::Volume;
 use swarm_types::volume::backup::{BackupTarget, VolumeBackups};
 
 use crate::control::{Denied, cluster};
+use crate::node::version;
 use crate::store::Draft;
 
-/// Stores the place for backups. An empty password keeps the present one.
+/// Stores the place for backups. An empty password keeps the present one. A cluster that had no place saves its volumes by default
+/// from now on.
 ///
 /// # Errors
 /// Fails if there is no cluster.
@@ -23,6 +26,9 @@ pub fn set_target(draft: &mut Draft, target: &BackupTarget) -> Result<(), Denied
     if cluster.backup_target.password.is_empty() {
         cluster.backup_target.password = before.password;
     }
+    // Older nodes would not limit the freeze.
+    let is_first = before.url.is_empty() && !target.url.is_empty() && version::of(draft) >= Version::CURRENT;
+    cluster.backup_target.default_since = if is_first { draft.now() } else { before.default_since };
     draft.put_cluster(cluster);
     if before.url != target.url {
         // The new place has no copies yet.

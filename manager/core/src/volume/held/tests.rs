@@ -170,3 +170,21 @@ fn a_volume_adopts_the_generation_of_selected_data_that_its_node_would_set_aside
         );
     }
 }
+
+#[test]
+fn nodes_of_a_restored_cluster_report_volumes_that_its_backup_lacks() {
+    for (holders, expected) in [(&["b"][..], "b"), (&["b", "c"], "")] {
+        let mut world = Testbed::new(&["a", "b", "c"]);
+        let cluster =
+            swarm_types::cluster::Cluster { id: "c".into(), restored_at: world.now, ..Default::default() };
+        world.change(|draft| assert!(draft.put_cluster(cluster)));
+        world.settle(MINUTE);
+        // The next leader gets the same reports.
+        for node in holders.iter().chain(holders) {
+            let held = HeldVolume { written_at: world.now.minus(MINUTE / 2), ..data(TaskId::new(node)) };
+            world.change(|draft| record_after_restore(draft, (*node).into(), &[held]));
+        }
+        let db = database(&mut world);
+        assert_eq!(place(&world, &db), expected);
+    }
+}

@@ -186,7 +186,7 @@ impl Site {
         }
     }
 
-    pub(super) fn nodes_to_ask(&self) -> &BTreeSet<NodeId> {
+    pub(super) fn surveyed_nodes(&self) -> &BTreeSet<NodeId> {
         &self.nodes
     }
 

@@ -11,7 +11,7 @@ use swarm_manager_core::volume;
 use swarm_manager_core::volume::backup::schedule::{Found, Job};
 use swarm_manager_core::volume::backup::{self, Saved, running_users};
 use swarm_proto::v1;
-use swarm_types::id::{NodeId, VolumeId};
+use swarm_types::id::NodeId;
 use swarm_types::meta::Annotations;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::Volume;
@@ -47,22 +47,14 @@ pub(crate) async fn start(
     }))
 }
 
-/// Returns the jobs for volumes that a user names: those on one node are saved at one moment, unless by a dump.
 fn jobs(shared: &Shared, references: &[String]) -> Result<Vec<Job>, Denied> {
     let draft = Draft::new(shared.state.view(), shared.now());
-    let mut jobs: BTreeMap<(NodeId, String, Option<VolumeId>), Job> = BTreeMap::new();
+    let mut volumes = Vec::new();
     for reference in references {
         let volume = resolve::volume(&draft, reference)?;
-        let node = volume::backup::source(&draft, &volume.id)?;
-        let method = backup::schedule::method(&draft, volume);
-        let alone = matches!(method, BackupMethod::Dump(_)).then_some(volume.id);
-        let key = (node, method.as_str().to_owned(), alone);
-        let job = jobs.entry(key).or_insert_with(|| Job { node, volumes: Vec::new() });
-        if !job.volumes.contains(&volume.id) {
-            job.volumes.push(volume.id);
-        }
+        volumes.push((volume.as_ref(), backup::source(&draft, &volume.id)?));
     }
-    Ok(jobs.into_values().collect())
+    Ok(backup::schedule::requested(&draft, &volumes))
 }
 
 /// Saves the volumes of a job and records the result.
@@ -72,15 +64,19 @@ pub(super) async fn save(shared: &Arc<Shared>, job: &Job, report: &Report) -> Re
     let known = job.volumes.iter().filter_map(|id| view.volume(id)).cloned();
     let known: Vec<_> = known.collect();
     let names: Vec<String> = known.iter().map(|volume| volume.spec.annotations.name.clone()).collect();
-    let Some(first) = known.first() else { return Err(Status::not_found("the volume was removed")) };
+    if known.is_empty() {
+        return Err(Status::not_found("the volume was removed"));
+    }
     let place = view.node_name(&job.node);
     for warning in names.iter().flat_map(|name| volume::anonymous::of_volume(&view, name)) {
         tracing::warn!(warning, "backup of a volume is incomplete");
         report.send(Ok(v1::VolumeBackupProgress { warning, ..Default::default() })).await;
     }
-    let commands = known.iter().map(|volume| commands(volume)).collect();
+    // The default runs no commands of labels, which may be meant for another program.
+    let with_hooks = known.iter().filter(|volume| job.freeze_limit.is_none() || volume.spec.backup.is_some());
+    let commands = with_hooks.map(|volume| commands(volume)).collect();
     let work = Work { shared, job, names: &names, place: &place, report, commands };
-    let saved = match backup::schedule::method(&view, first) {
+    let saved = match job.method.clone() {
         BackupMethod::Labelled | BackupMethod::Freeze => work.call(v1::SaveMethod::Frozen, None, false).await,
         BackupMethod::Stop => work.stopped().await,
         BackupMethod::Dump(command) => work.dumped(command).await,
@@ -172,6 +168,7 @@ impl Work<'_> {
             continued,
             cluster_id: self.shared.cluster.to_string(),
             requested: self.report.is_followed(),
+            freeze_limit_ms: self.job.freeze_limit.map_or(0, |limit| limit.as_secs() * 1000),
         };
         let work = async {
             let (mut node, _open) = connect(self.shared, self.job.node).await?;
@@ -291,10 +288,10 @@ pub(super) async fn remove_outdated(shared: &Arc<Shared>, node: NodeId, new: &[S
     for (volume, new) in new.iter().filter_map(|(id, new)| Some((view.volume(id)?, new))) {
         let own = found.iter().filter(|copy| copy.volume == volume.spec.annotations.name);
         let own: Vec<Found> = own.map(|copy| super::found(&view, copy)).collect();
-        let mut outdated = backup::schedule::outdated(volume, &own, new, shared.now());
+        let mut outdated = backup::schedule::outdated(&view, volume, &own, new, shared.now());
         outdated.extend(unfinished(shared, &found, &volume.spec.annotations.name));
         if !outdated.is_empty() {
-            let commands = BTreeMap::from([commands(volume)]);
+            let commands = volume.spec.backup.iter().map(|_| commands(volume)).collect();
             remove(shared, node, v1::RemoveSavedVolumesRequest { commands, ..snapshots(outdated.clone()) })
                 .await?;
             shared

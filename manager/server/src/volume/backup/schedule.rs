@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::volume::backup::schedule::{Job, Pauses, due, test_due};
+use swarm_manager_core::volume::backup::timetable::Timetable;
 use swarm_manager_core::volume::backup::{Saved, forget, tested};
 use swarm_proto::v1;
 use swarm_types::id::VolumeId;
@@ -139,8 +140,7 @@ async fn forgotten(shared: &Arc<Shared>, (volume, snapshot): &Saved) -> bool {
 /// Removes outdated copies again that could not be removed after their backup, because others used the repository for long.
 async fn tidy(shared: Arc<Shared>) -> bool {
     let view = shared.state.view();
-    let has_schedule =
-        |volume: &&Arc<Volume>| volume.spec.backup.as_ref().is_some_and(|policy| policy.schedule.is_some());
+    let has_schedule = |volume: &&Arc<Volume>| Timetable::of(&view, volume).is_some();
     let all: Vec<Saved> =
         view.volumes().filter(has_schedule).map(|volume| (volume.id, String::new())).collect();
     let Some(node) = ready_nodes(&shared).into_iter().next() else { return false };

@@ -41,7 +41,7 @@ pub(crate) async fn set(
     }
     let url = BackupTarget::read_url(&url).map_err(Status::invalid_argument)?;
     let password = if password.is_empty() { stored_password(shared).await? } else { password };
-    let target = BackupTarget { url, password, login, is_refused: false };
+    let target = BackupTarget { url, password, login, ..BackupTarget::default() };
     let v1::ListSavedVolumesResponse { volumes, host_keys, .. } = open(shared, &target).await?;
     let (backups, own) = (volumes.len() as u64, own_copies(shared, &volumes));
     let target = with_host_keys(target, &host_keys)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_manager_core::volume::backup::place;
-use swarm_manager_core::volume::snapshot::{used_beside, written_with};
+use swarm_manager_core::volume::snapshot::written_with;
 use swarm_proto::v1;
 use swarm_types::id::NodeId;
 use swarm_types::node::NodeState;
@@ -40,7 +40,7 @@ pub(crate) async fn check(
     let names: Vec<String> = checked.iter().map(|one| one.name.clone()).collect();
     for one in &mut checked {
         if !one.is_new {
-            Box::pin(check_others(shared, one, &names)).await?;
+            Box::pin(check_others(shared, &request, one, &names)).await?;
         }
     }
     Ok(checked)
@@ -183,31 +183,35 @@ fn replaced_with(all: &[v1::OwnVolume], first: &str, name: &str) -> Option<Strin
     all.iter().find(is_with_it).map(|own| own.name.clone())
 }
 
-/// Refuses to leave out a volume of the same running task that was saved at the same moment, and warns of its other volumes.
+/// Refuses to leave out another volume of the same tasks. Only warns if the user has accepted that, or it cannot be restored.
 async fn check_others(
     shared: &Arc<Shared>,
+    request: &v1::RestoreVolumeRequest,
     one: &mut CheckedRestore,
     names: &[String],
 ) -> Result<(), Status> {
-    let others = used_beside(&shared.state.view(), &one.name);
-    for (other, service) in others {
-        if names.contains(&other) {
+    let (view, name) = (shared.state.view(), one.name.clone());
+    for other in written_with(&view, &name).into_iter().filter(|other| !names.contains(other)) {
+        let has_data = view
+            .volume_by_name(&other)
+            .is_some_and(|own| own.newest().is_some() && own.spec.options.is_empty());
+        // `together` has added all that were saved at the same moment.
+        if request.separately || request.together || !has_data {
+            one.warnings.push(format!(
+                "the tasks of {name} also write to volume {other}, which keeps its current data"
+            ));
             continue;
         }
-        if saved_with(shared, one, &other).await?.is_some() {
-            let rest: Vec<&str> =
-                names.iter().filter(|name| **name != one.name).chain([&other]).map(String::as_str).collect();
-            let (name, id, rest) = (&one.name, one.source.id(), rest.join(" "));
-            let node = kept_on(one)
-                .map(|node| format!("--node {} ", shared.state.view().node_name(&node)))
-                .unwrap_or_default();
-            return Err(Status::failed_precondition(format!(
-                "volumes {name} and {other} were saved together, and service {service} would start with an old {name} and a new \
-                 {other}: restore both with `swarmctl volume restore {node}--id {id} {name} {rest}`, or scale the service to 0 first"
-            )));
-        }
-        one.warnings
-            .push(format!("service {service} also writes to volume {other}, which keeps its current data"));
+        let remedy = match saved_with(shared, one, &other).await? {
+            Some(_) => "add --together to restore both".to_owned(),
+            None => format!(
+                "{other} was not saved with it, so --together cannot help: name both volumes with an --id for each"
+            ),
+        };
+        return Err(Status::failed_precondition(format!(
+            "the tasks of volume {name} would start with an old {name} and a new {other}: {remedy}, or add --separately to \
+             accept that"
+        )));
     }
     Ok(())
 }

@@ -29,6 +29,8 @@ const RECORD: &str = "frozen-";
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Longest time for which containers are frozen.
 pub(super) const FROZEN_MAX: Duration = Duration::from_secs(30);
+/// Part of a limit that is left for the thaw.
+pub(super) const THAW: Duration = Duration::from_millis(100);
 /// Longest time for which a container waits to start: others are not frozen for so long.
 const START_MAX: Duration = Duration::from_secs(60);
 

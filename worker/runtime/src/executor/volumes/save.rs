@@ -19,7 +19,7 @@ use super::NodeVolumes;
 use super::commands::Operation;
 use super::copy::{Users, blocking, refused};
 use super::dump::Dump;
-use super::frozen::{FROZEN_MAX, Writers};
+use super::frozen::{FROZEN_MAX, THAW, Writers};
 use super::saved::progress;
 
 /// Interval of messages while commands of containers are run, so that the manager goes on waiting.
@@ -56,8 +56,8 @@ struct Snapshots {
 }
 
 /// Start of a freeze, and the reason for which it may be long.
-#[derive(Default)]
 struct Freeze {
+    limit: Duration,
     /// None: no container is frozen.
     since: Option<Instant>,
     advice: Option<String>,
@@ -67,11 +67,13 @@ impl Freeze {
     /// Waits for the next message of the process; while containers are frozen, for a limited time.
     async fn next(&self, process: &mut Process) -> Result<Option<Message>, ExecError> {
         let Some(since) = self.since else { return process.next().await };
-        timeout_at(since + FROZEN_MAX, process.next()).await.map_err(|_| self.too_long())?
+        timeout_at(since + self.limit.saturating_sub(THAW), process.next())
+            .await
+            .map_err(|_| self.too_long())?
     }
 
     fn too_long(&self) -> ExecError {
-        let limit = FROZEN_MAX.as_secs();
+        let limit = self.limit.as_secs();
         let advice = self.advice.as_deref().unwrap_or("try again, or use --backup-method stop");
         ExecError::Temporary(format!(
             "save volumes: the remaining changes were not saved within {limit} s, so their tasks were \
@@ -155,16 +157,22 @@ impl NodeVolumes {
     }
 
     /// Takes snapshots for a backup that would freeze containers. None: the volumes themselves are saved.
-    async fn snapshots_to_save(&self, names: &[String], method: SaveMethod) -> Option<Snapshots> {
+    async fn snapshots_to_save(
+        &self,
+        names: &[String],
+        method: SaveMethod,
+        limit: Duration,
+    ) -> Option<Snapshots> {
         if method != SaveMethod::Frozen || !names.iter().all(|name| self.store.has_reflinks(name)) {
             return None;
         }
-        let taken = Box::pin(self.take_for_backup(names)).await;
+        let taken = Box::pin(self.take_for_backup(names, limit)).await;
         taken.inspect_err(|error| tracing::warn!(%error, "volumes are saved without snapshots")).ok()
     }
 
-    async fn take_for_backup(&self, names: &[String]) -> Result<Snapshots, ExecError> {
-        let (pins, frozen) = self.take_snapshots(names, SnapshotKind::Base).await?;
+    async fn take_for_backup(&self, names: &[String], limit: Duration) -> Result<Snapshots, ExecError> {
+        let (pins, frozen) =
+            self.take_snapshots(names, SnapshotKind::Base, limit.saturating_sub(THAW)).await?;
         let method = if frozen.is_zero() { SaveMethod::Stopped } else { SaveMethod::Frozen };
         if method == SaveMethod::Frozen {
             tracing::info!(frozen_ms = frozen.as_millis(), "tasks thawed after a backup");
@@ -188,7 +196,8 @@ impl NodeVolumes {
                 *path = file.end().await?;
                 dump = Some(file);
             }
-            let (volumes, origins, method, bases) = match self.snapshots_to_save(&save.volumes, save.method).await {
+            let limit = save.freeze_limit.map_or(FROZEN_MAX, |limit| limit.min(FROZEN_MAX));
+            let (volumes, origins, method, bases) = match self.snapshots_to_save(&save.volumes, save.method, limit).await {
                 Some(taken) => (taken.bases.sources(), taken.origins, taken.method, Some(taken.bases)),
                 None => (volumes, Vec::new(), save.method, None),
             };
@@ -197,15 +206,15 @@ impl NodeVolumes {
             let marks = Marks { is_prepared, is_requested, is_unfinished };
             let work = Work::Save { volumes, method, cluster, cluster_id, marks, origins };
             let mut process = self.saving.start(save.repository, work, Stdio::null()).await?;
-            let (mut frozen, mut freeze) = (None, Freeze::default());
+            let (mut frozen, mut freeze) = (None, Freeze { limit, since: None, advice: None });
             while let Some(message) = freeze.next(&mut process).await? {
                 frozen.as_ref().map_or(Ok(()), Writers::check)?;
                 match message {
                     Message::Prepared => {
                         let writers = self.freeze(&save.volumes, Some(&mut process)).await?;
                         let method = match &writers {
-                            Writers::Frozen(_) => {
-                                freeze.since = Some(Instant::now());
+                            Writers::Frozen(frozen) => {
+                                freeze.since = Some(frozen.since);
                                 SaveMethod::Frozen
                             }
                             Writers::Stopped(_) => SaveMethod::Stopped,
@@ -249,7 +258,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_freeze_is_reported_with_its_remedy() {
-        let freeze = || Freeze { since: Some(Instant::now()), advice: Some("use XFS".into()) };
+        let freeze =
+            || Freeze { limit: FROZEN_MAX, since: Some(Instant::now()), advice: Some("use XFS".into()) };
         assert_eq!(freeze().end(), None);
         let mut long = freeze();
         tokio::time::advance(Duration::from_secs(4)).await;

@@ -153,12 +153,14 @@ impl NodeVolumes {
         &self,
         names: &[String],
         kind: SnapshotKind,
+        freeze_limit: Duration,
     ) -> Result<(Vec<Pinned>, Duration), ExecError> {
         let (id, taken_at) = (self.store.new_snapshot_id(), self.store.written_now());
         let take = TakeSnapshots { volumes: names.to_vec(), id, kind, taken_at, keep: Duration::ZERO };
         let group = self.clone_running(take).await?.whole()?;
+        let (names, limit) = (group.names(), freeze_limit.min(FROZEN_MAX));
         let (group, frozen) =
-            self.clone_frozen(group.names(), ready(Ok(group)).boxed(), || (), ready(())).await?;
+            self.clone_frozen(names, ready(Ok(group)).boxed(), limit, || (), ready(())).await?;
         let group = group.whole()?;
         let finish = |taking: Taking| taking.finish(Duration::ZERO).map_err(temporary);
         let all =
@@ -182,7 +184,7 @@ impl NodeVolumes {
         };
         let ended = async move { while steps.next().await.is_some() {} };
         let (mut group, frozen) =
-            self.clone_frozen(names, group, || report(TakeEvent::Frozen), ended).await?;
+            self.clone_frozen(names, group, FROZEN_MAX, || report(TakeEvent::Frozen), ended).await?;
         blocking(move || {
             // Again, as a task may have started meanwhile.
             group.keep_if(|taking| self.check_leases(taking.name(), kind));
@@ -242,6 +244,7 @@ impl NodeVolumes {
         &self,
         names: Vec<String>,
         group: Passing,
+        freeze_limit: Duration,
         on_frozen: impl FnOnce() + Send,
         may_thaw: impl Future<Output = ()> + Send,
     ) -> Result<(Group, Duration), ExecError> {
@@ -253,7 +256,7 @@ impl NodeVolumes {
             |why: &str| ExecError::Temporary(format!("freeze the containers of {}: {why}", names.join(", ")));
         let writers = self.freeze(&names, None).await?;
         let (since, limit) = match &writers {
-            Writers::Frozen(frozen) => (Some(frozen.since), FROZEN_MAX),
+            Writers::Frozen(frozen) => (Some(frozen.since), freeze_limit),
             Writers::Stopped(_) => (None, STOPPED_MAX),
             Writers::Running => return Err(failed("they have not stopped: see the log of this node")),
         };

@@ -3,17 +3,17 @@ use swarm_types::container::{Follow, Mount, MountKind, VolumeMount};
 use swarm_types::id::ClusterId;
 use swarm_types::testing::service;
 use swarm_types::time::schedule::Schedule;
-use swarm_types::volume::backup::Keep;
+use swarm_types::volume::backup::{BackupPolicy, BackupTarget, Keep, PolicyChange};
 
 use super::*;
 use crate::store::Draft;
 use crate::testbed::Testbed;
-use crate::volume::backup::{failed, saved, set_policy, tested};
+use crate::volume::backup::{change_policy, failed, obstacle, saved, set_policy, set_target, tested};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn policy(schedule: &str, method: BackupMethod) -> BackupPolicy {
-    BackupPolicy { schedule: Some(Schedule::parse(schedule).unwrap()), keep: Keep::default(), method }
+    BackupPolicy { schedule: Some(Schedule::parse(schedule).unwrap()), method, ..BackupPolicy::default() }
 }
 
 /// A database on two volumes, `data` and `log`, and another service with `other`.
@@ -125,7 +125,8 @@ fn a_volume_whose_node_is_down_is_not_due_and_gets_late() {
     let (node, _) = world.view().volume(&other).unwrap().newest().unwrap();
     world.set_state(node.as_str(), NodeState::Down);
     assert!(due(&world.view(), began.plus(HOUR * 2)).is_empty());
-    let late = |hours| late_since(world.view().volume(&other).unwrap(), began.plus(HOUR * hours));
+    let late =
+        |hours| late_since(&world.view(), world.view().volume(&other).unwrap(), began.plus(HOUR * hours));
     assert_eq!((late(1), late(3)), (None, Some(began)));
 }
 
@@ -143,11 +144,13 @@ fn only_copies_of_this_cluster_are_given_up() {
     let own: Vec<Saved> = copies[1..].iter().map(|copy| (other, copy.id.clone())).collect();
     world.change(|draft| saved(draft, &own, Timestamp(5)));
     let view = world.view();
-    let outdated = |new, days| outdated(view.volume(&other).unwrap(), &copies, new, start.plus(day * days));
+    let outdated =
+        |new, days| outdated(&view, view.volume(&other).unwrap(), &copies, new, start.plus(day * days));
     assert_eq!(outdated("s4", 4), ["s1", "s2"]);
     assert_eq!(outdated("s3", 3), ["s1"], "s4 is dated ahead");
     assert!(
-        super::outdated(view.volume_by_name("data").unwrap(), &copies, "", start.plus(day * 9)).is_empty()
+        super::outdated(&view, view.volume_by_name("data").unwrap(), &copies, "", start.plus(day * 9))
+            .is_empty()
     );
 }
 
@@ -174,7 +177,7 @@ fn a_new_copy_does_not_replace_the_good_one_of_the_same_day() {
     let goes = |hours| {
         let known: Vec<Found> = copies.iter().filter(|copy| copy.at <= after(hours)).cloned().collect();
         let new = known.iter().max_by_key(|copy| copy.at).unwrap().id.clone();
-        outdated(volume, &known, &new, after(hours))
+        outdated(&view, volume, &known, &new, after(hours))
     };
     for hours in [1, 24, 48, 6 * 24, 7 * 24] {
         assert!(goes(hours).is_empty(), "after {hours} hours: {:?}", goes(hours));
@@ -259,4 +262,88 @@ fn a_failure_is_recorded_once_and_followed_by_a_growing_pause() {
     assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
     pauses.note(&[other], true, now);
     assert!(pauses.allow(&[other], now));
+}
+
+/// Sets the first target of a cluster of this release, and returns the next 03:00.
+fn set_first_target(world: &mut Testbed) -> Timestamp {
+    let version = swarm_types::cluster::version::Version::CURRENT;
+    world.change(|draft| {
+        draft.put_cluster(Cluster { id: "c".into(), version, ..Cluster::default() });
+        set_target(draft, &BackupTarget { url: "/backups".into(), ..BackupTarget::default() }).unwrap();
+    });
+    Schedule::parse("daily").unwrap().next(world.now)
+}
+
+fn obstacle_of(world: &Testbed, name: &str) -> String {
+    obstacle::text(&world.view(), world.view().volume_by_name(name).unwrap()).unwrap_or_default()
+}
+
+#[test]
+fn a_first_target_saves_volumes_from_the_next_night_on() {
+    let mut world = world();
+    let kind = MountKind::Volume(VolumeMount { follow: Follow::Prefer, ..VolumeMount::default() });
+    let cache = Mount { kind, source: "cache".into(), target: "/cache".into(), read_only: false };
+    world.service(service("cache").with(|_, task| task.container.mounts = vec![cache]).build());
+    world.settle(HOUR);
+    let night = set_first_target(&mut world);
+    assert!(jobs(&world).is_empty() && obstacle_of(&world, "data").is_empty());
+    world.now = night;
+    assert_eq!(jobs(&world), ["data+log", "other"]);
+    assert!(due(&world.view(), night).iter().all(|job| job.freeze_limit == Some(Duration::from_secs(2))));
+
+    let (other, keep) =
+        (id(&world, "other"), PolicyChange::read(None, Some("3d".into()), None, None).unwrap());
+    world.change(|draft| drop(change_policy(draft, &other, &keep).unwrap()));
+    assert_eq!(jobs(&world), ["data+log", "other"], "a retention alone is no decision on the schedule");
+    plan(&mut world, "other", BackupPolicy::default());
+    plan(&mut world, "log", policy("hourly", BackupMethod::Stop));
+    assert_eq!(jobs(&world), ["data+log"]);
+    assert!(matches!(
+        &due(&world.view(), night)[..],
+        [Job { method: BackupMethod::Stop, freeze_limit: None, .. }]
+    ));
+}
+
+#[test]
+fn a_failed_default_backup_fails_the_check_and_is_repeated_only_at_night() {
+    let mut world = world();
+    let (night, other) = (set_first_target(&mut world), id(&world, "other"));
+    world.change(|draft| failed(draft, &[other], "not saved within 2 s"));
+    assert!(obstacle_of(&world, "other").contains("not saved within 2 s. Without a schedule"));
+    let is_due =
+        |hours| due(&world.view(), night.plus(HOUR * hours)).iter().any(|job| job.volumes == [other]);
+    assert_eq!([1, 9, 24].map(is_due), [true, false, true]);
+}
+
+#[test]
+fn the_default_deletes_only_its_own_backups() {
+    let mut world = world();
+    let (night, other) = (set_first_target(&mut world), id(&world, "other"));
+    let copy = |id: &str, at, is_requested| Found { id: id.into(), at, origin: Origin::Own, is_requested };
+    let copies = [
+        copy("earlier", Timestamp(1), false),
+        copy("earlier too", Timestamp(2), false),
+        copy("nightly", night, false),
+        copy("manual", night.plus(HOUR), true),
+        copy("repeated", night.plus(HOUR * 2), false),
+    ];
+    world.change(|draft| copies.iter().for_each(|copy| saved(draft, &[(other, copy.id.clone())], copy.at)));
+    let view = world.view();
+    assert_eq!(
+        outdated(&view, view.volume(&other).unwrap(), &copies, "", night.plus(HOUR * 2400)),
+        ["nightly"]
+    );
+}
+
+#[test]
+fn a_cluster_that_had_a_target_needs_a_decision() {
+    let mut world = world();
+    set_place(&mut world);
+    let target = BackupTarget { url: "/elsewhere".into(), ..BackupTarget::default() };
+    world.change(|draft| set_target(draft, &target).unwrap());
+    world.now = world.now.plus(HOUR * 48);
+    assert!(jobs(&world).is_empty());
+    assert!(obstacle_of(&world, "other").starts_with("has data and is not backed up"));
+    plan(&mut world, "other", BackupPolicy::default());
+    assert_eq!(obstacle_of(&world, "other"), "");
 }

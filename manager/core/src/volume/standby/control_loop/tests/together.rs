@@ -12,13 +12,14 @@ use crate::volume::left::suggested_moves;
 use crate::volume::stack_data::failed;
 
 #[test]
-fn volumes_are_used_together_while_a_task_has_them() {
+fn volumes_belong_together_also_while_their_service_is_stopped() {
     let mut world = World::new(&[("data", 0), ("logs", 0)]);
-    let beside = |world: &World| crate::volume::snapshot::used_beside(&world.bed.view(), "data");
-    assert_eq!(Vec::from_iter(beside(&world)), [("logs".to_owned(), "db".to_owned())]);
+    let beside =
+        |world: &World| Vec::from_iter(crate::volume::snapshot::written_with(&world.bed.view(), "data"));
+    assert_eq!(beside(&world), ["logs"]);
     world.bed.service(with_volumes("db", &["data", "logs"]).replicas(0).build());
     world.bed.settle(SECOND);
-    assert!(beside(&world).is_empty());
+    assert_eq!(beside(&world), ["logs"]);
 }
 
 #[test]
