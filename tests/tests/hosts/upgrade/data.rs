@@ -66,12 +66,13 @@ fn tasks_stay_with_the_data_from_before_the_upgrade() {
 #[test]
 fn data_in_anonymous_volumes_is_carried_into_the_mounts() {
     with_previous_release(|programs| {
-        install(&programs.old(), &programs.of("m1"));
-        let mut h = programs.hosts(0, programs.old().join("swarmctl"));
+        ["m1", "w1"].iter().for_each(|host| install(&programs.old(), &programs.of(host)));
+        let mut h = programs.hosts(1, programs.old().join("swarmctl"));
+        h.ok("m1", "node update --availability pause w1");
         let dir = h.scratch().join("db");
         std::fs::create_dir(&dir).unwrap();
         std::fs::write(dir.join("Dockerfile"), crate::anonymous_volumes::DOCKERFILE).unwrap();
-        h.ok("m1", &format!("image build -q -t db:17 {}", dir.display()));
+        h.ok("m1", &format!("image build -q --node m1 -t db:17 {}", dir.display()));
         let bind = format!("type=bind,src={}/bound,bind-create-src", dir.display());
         for (name, source) in [("named", "src=data"), ("bound", &bind)] {
             let flags = "-q --no-resolve-image --stop-grace-period 0s --restart-delay 100ms";

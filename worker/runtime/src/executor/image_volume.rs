@@ -29,10 +29,13 @@ pub(super) fn split(task: &Task, image: &Image, mounts: &[Mount]) -> (ImageConfi
 
 /// False if the image has files there, such as `node_modules` below the mount of a checkout, or a link that leads elsewhere.
 fn is_empty(view: &View, path: &str) -> bool {
-    let path = Path::new("/").join(path);
     let is_empty = || -> io::Result<bool> {
-        let has_link = Path::new("/").join(view.resolve(&path)?) != path;
-        Ok(!has_link && (view.find(&path)?.is_none() || view.list(&path)?.is_empty()))
+        // The paths of a view are relative.
+        let found = view.resolve(Path::new(path))?;
+        let has_link = Path::new("/").join(&found) != Path::new("/").join(path);
+        Ok(!has_link
+            && view.find(&found)?.is_none_or(|one| one.about.is_dir())
+            && view.list(&found)?.is_empty())
     };
     is_empty().unwrap_or(false)
 }
@@ -57,5 +60,29 @@ impl RuntimeExecutor {
         let layers: Vec<PathBuf> = config.layers.iter().rev().cloned().collect();
         paths.retain(|path| is_empty(&View::of_layers(&layers), path));
         self.volumes.carry_over(id, config, paths).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_the_image_decides_whether_a_volume_is_empty() {
+        let layer = tempfile::tempdir().unwrap();
+        for directory in ["db/empty", "db/full", "etc"] {
+            fs::create_dir_all(layer.path().join(directory)).unwrap();
+        }
+        fs::write(layer.path().join("db/full/seed"), "").unwrap();
+        std::os::unix::fs::symlink("empty", layer.path().join("db/link")).unwrap();
+        let view = View::of_layers(&[layer.path().to_owned()]);
+        for path in ["/db/empty", "db/empty/", "/db/missing", "/etc"] {
+            assert!(is_empty(&view, path), "{path}");
+        }
+        for path in ["/db/full", "/db/full/seed", "/db/link"] {
+            assert!(!is_empty(&view, path), "{path}");
+        }
     }
 }
