@@ -60,12 +60,21 @@ struct Stack<'a> {
     socket: PathBuf,
     /// Commands so far and their output, for the message of a failure.
     log: String,
+    /// Commands that remove the objects which the last deploy has declared external.
+    external: Vec<String>,
 }
 
 impl<'a> Stack<'a> {
     fn new(cluster: &'a Cluster, name: String) -> Self {
         let socket = cluster.any().socket().to_path_buf();
-        Stack { cluster, name, dir: TempDir::new().unwrap(), socket, log: String::new() }
+        Stack {
+            cluster,
+            name,
+            dir: TempDir::new().unwrap(),
+            socket,
+            log: String::new(),
+            external: Vec::new(),
+        }
     }
 
     /// Runs `swarmctl`. Returns its output, as an error if it fails.
@@ -89,7 +98,10 @@ impl<'a> Stack<'a> {
     async fn deploy(&mut self, text: &str, flags: &str) -> Result<String, String> {
         std::fs::write(self.dir.path().join("stack.yaml"), text).unwrap();
         self.log += &format!("{text}\n");
-        self.run(&format!("stack deploy -c stack.yaml --resolve-image never {flags} {}", self.name)).await
+        let result = self
+            .run(&format!("stack deploy -c stack.yaml --resolve-image never {flags} {}", self.name))
+            .await;
+        result.inspect(|_| self.external.clear())
     }
 
     async fn roll_back(&mut self) -> Result<String, String> {
@@ -167,7 +179,11 @@ impl<'a> Stack<'a> {
 
     async fn remove(&mut self) {
         let removed = self.run(&format!("stack rm {}", self.name)).await;
-        self.expect(removed.is_ok() && self.objects().await.is_empty(), "`stack rm` leaves nothing");
+        for command in std::mem::take(&mut self.external) {
+            let is_kept = self.run(&command).await.is_ok();
+            self.expect(is_kept, "`stack rm` keeps what is external");
+        }
+        self.expect(removed.is_ok() && self.objects().await.is_empty(), "`stack rm` leaves nothing else");
     }
 }
 

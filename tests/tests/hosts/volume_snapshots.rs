@@ -313,11 +313,13 @@ fn volumes_that_were_saved_together_are_restored_together(h: &Hosts) {
     for save in ["snapshot", "backup"] {
         let (old, new) = (format!("old-{save}"), format!("new-{save}"));
         write(&old);
-        h.ok("m1", &format!("volume {save} va vb"));
+        h.ok("m1", &format!("volume {save} va"));
         write(&new);
         let refused = h.ctl("m1", "volume restore --force --at 0s va");
-        assert!(refused.code == 1 && refused.err.contains("were saved together"), "{refused}");
-        let restored = h.ctl("m1", &command_in(&refused.err));
+        let remedies = "add --together to restore both, or add --separately";
+        assert!(refused.code == 1 && refused.err.contains(remedies), "{refused}");
+        h.ok("m1", "volume restore --dry-run --separately --at 0s va");
+        let restored = h.ctl("m1", "volume restore --force --together --at 0s va");
         assert_eq!((restored.code, restored.out.as_str()), (0, "va\nvb\n"), "{restored}");
         until_started_with(&old);
         h.ok("m1", &command_in(&restored.err));

@@ -15,8 +15,8 @@ use super::volumes;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Each manager creates a backup every 12 hours and keeps the last 14, plus one for each of the 8 preceding \
-                        weeks.\n\
+    after_help = "Each manager creates a backup about a minute after a change, and at least every 12 hours. It keeps them for \
+                        nine weeks, the older ones at longer intervals.\n\
                         The files stay on that machine even if the cluster is lost. The leader's are also copied to the backup \
                         target."
 )]

@@ -174,7 +174,7 @@ fn findings(cluster: &Cluster) -> Vec<Finding> {
         why.map_or(Ok(text.to_owned()), |why| Err(format!("cannot be read: {why}")))
     };
     let backups_made = match cluster.place {
-        Some(_) => readable(cluster.alerts.as_ref().err(), "every 12 h on each manager"),
+        Some(_) => readable(cluster.alerts.as_ref().err(), "after each change, on each manager"),
         None => Err("the backup target did not respond in time".into()),
     };
     let version = newest(cluster).map_or_else(String::new, |version| format!("swarmd {version} everywhere"));

@@ -4,6 +4,7 @@ use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::difference::Values;
+use swarm_proto::v1::ApplyRequest;
 use swarm_stack::StackSpec;
 use swarm_stack::plan::{Difference, Step};
 use swarm_types::rights::redact::HIDDEN;
@@ -87,5 +88,8 @@ pub(super) async fn access_warnings(prepared: &Prepared, client: &Client) -> Vec
     if changes.is_empty() {
         return Vec::new();
     }
-    change::apply(client, changes, true).await.map(|answer| answer.access_warnings).unwrap_or_default()
+    // A replaced mount has no effect on them either.
+    let request =
+        change::starting_empty(ApplyRequest { dry_run: true, ..change::request(changes, None) }, true);
+    change::submit(client, request).await.map(|answer| answer.access_warnings).unwrap_or_default()
 }

@@ -36,12 +36,26 @@ impl Stack<'_> {
         let deployed = self.run(&format!("stack deploy -c export.yaml --prune {}", self.name)).await;
         self.expect(deployed.is_ok_and(|text| text.contains("is up to date")), "the export changes nothing");
         self.expect((versions(self.stored().await), self.objects().await) == before, "all objects stay");
+        self.external = removals_of_external(&file);
         file
     }
 
     async fn replicas(&mut self) -> String {
         self.run("service inspect shop_web --format {{.Spec.Mode.Replicated.Replicas}}").await.unwrap()
     }
+}
+
+/// Returns a command for each external object of an export, except for volumes.
+fn removals_of_external(file: &str) -> Vec<String> {
+    let (mut noun, mut name, mut commands) = ("", "", Vec::new());
+    for line in file.lines() {
+        noun = line.strip_suffix("s:").filter(|_| !line.starts_with(' ')).unwrap_or(noun);
+        name = line.strip_prefix("    name: ").unwrap_or(name);
+        if line == "    external: true" && noun != "volume" {
+            commands.push(format!("{noun} rm {name}"));
+        }
+    }
+    commands
 }
 
 #[tokio::test]

@@ -100,7 +100,7 @@ fn a_line_for_each_check_when_all_is_right() {
         "certificates: renewed in time",
         "ports: no port is blocked or in use",
         "networks: all nodes are in the desired state",
-        "backups: every 12 h on each manager",
+        "backups: after each change, on each manager",
         "alerts: none that the other checks do not report",
     ];
     assert_eq!(text, expected);

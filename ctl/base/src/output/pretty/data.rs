@@ -71,7 +71,7 @@ pub fn volume(
     if let Some(BackupPolicy { schedule, keep, method, has_default_schedule: _ }) = &policy {
         let schedule = match (schedule, default_at) {
             (Some(schedule), _) => schedule.to_string(),
-            (None, Some(at)) => format!("daily by default, next at {at}"),
+            (None, Some(at)) => format!("daily by default, due at {at}"),
             (None, None) => "on request".to_owned(),
         };
         let method = match method {
