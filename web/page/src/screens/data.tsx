@@ -127,7 +127,7 @@ function volumeCells(
   { name, volume, services, isShared, isScheduled, nodeId }: VolumeView,
   snapshots?: Map<string, number>,
 ) {
-  const { standby, backups, spec } = volume;
+  const { standby, backups } = volume;
   const snapshot = snapshots?.get(name);
   const standbyAt = standby?.copy?.current ? now.value : Number(standby?.copy?.takenAtMs ?? 0);
   const backupAt = Number(backups?.newestMs ?? 0);
