@@ -12,7 +12,7 @@ fn stack(service: &str, variables: &[(&str, &str)]) -> StackSpec {
 }
 
 fn deploy(cluster: &mut Cluster, stack: &StackSpec) -> Result<(), String> {
-    let refusals = refusals(stack, cluster, &plan(stack, cluster, false).unwrap());
+    let refusals = refusals(stack, cluster, &plan(stack, cluster, false).expect("nothing is missing"));
     refusals.is_empty().ok_or_else(|| refusals.join("\n"))?;
     let declared = super::plan::deploy(cluster, stack).declared;
     cluster.record = Some(Stack { declared, ..Stack::default() });
