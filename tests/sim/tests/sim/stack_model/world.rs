@@ -228,7 +228,9 @@ impl World {
             }
         }
         if !plan.is_empty() || wake == Wake::Now {
-            return Some(self.commit(&plan.into_parts().0));
+            let transaction = plan.into_parts().0;
+            swarm_tests_sim::plans::record(&transaction);
+            return Some(self.commit(&transaction));
         }
         let survey = Survey::due(&view, self.now);
         if !survey.questions.is_empty() {
