@@ -310,9 +310,10 @@ fn check_derived(world: &Testbed) -> Reached {
         assert_eq!(stored.schedule, derived.schedule, "schedule of {}", stored.annotations.name);
         assert_eq!(stored.domains, derived.domains, "domains of {}", stored.annotations.name);
         for task in draft.tasks_of_service(&service.id).filter(|task| task.run.is_zero()) {
-            // The successor of a run's task keeps the time of that run, also if the schedule was removed meanwhile.
+            // The successor of a run's task keeps the time of that run and stays a job, also if the schedule was removed meanwhile.
             let mut template = Arc::unwrap_or_clone(Arc::clone(&task.spec));
             template.container.env.retain(|variable| !variable.starts_with("SWARM_SCHEDULED_AT="));
+            template.job = service.spec.task.job;
             let is_same = task.spec_version == service.spec_version || template == *service.spec.task;
             assert_eq!(task.is_of(service), is_same, "release of {}", task.name());
             reached.extend(
@@ -413,4 +414,21 @@ fn a_new_job_belongs_to_a_program_whose_replacement_waits_for_a_step() {
         release(Role::Site, 0, true),
     ];
     play(&[Action::Remove(Role::Labelled), Action::Deploy(deploy, Role::Site)], 20_000);
+}
+
+#[test]
+fn the_successor_of_a_run_belongs_to_its_release_after_a_rollback() {
+    let release =
+        |role, variant, has_step| Release { role, variant, crashes: false, has_step, needs_database: false };
+    let without_program = vec![release(Role::Labelled, 1, false), release(Role::Site, 0, false)];
+    let with_step = vec![release(Role::Cronjob, 0, false), release(Role::Labelled, 0, true)];
+    let actions = [
+        Action::Complete,
+        Action::Deploy(without_program, Role::Cronjob),
+        Action::Settle(10),
+        Action::Other(Op::NodeState(2, 1)),
+        Action::Put(Release { crashes: true, ..release(Role::Labelled, 0, false) }),
+        Action::Deploy(with_step, Role::Cronjob),
+    ];
+    play(&actions, 20_000);
 }
