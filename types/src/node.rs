@@ -203,6 +203,8 @@ pub enum NodeReason {
     Left,
     /// The daemon is silent, but its host answers.
     DaemonSilent,
+    /// The node is down, and had announced that its host shuts down.
+    ShutDown,
 }
 
 /// State of a node.

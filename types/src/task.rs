@@ -32,7 +32,7 @@ use crate::task::listening::{AwaitedPorts, Listening};
 use crate::task::origin::Origin;
 use crate::task::placement::Placement;
 use crate::task::policy::RestartPolicy;
-use crate::task::reason::TaskReason;
+use crate::task::reason::{TaskReason, Wait};
 use crate::task::resources::Requirements;
 use crate::task::state::TaskState;
 use crate::time::Timestamp;
@@ -195,6 +195,17 @@ impl TaskStatus {
     /// Replaces the reason, with its text for users.
     pub fn set_err(&mut self, reason: TaskReason, err: impl Into<String>) {
         (self.reason, self.err) = (reason, err.into());
+    }
+    /// Returns what keeps the task from being assigned; none if it is assigned, or nothing has been found in its way.
+    pub fn wait(&self) -> Option<Wait> {
+        match self.reason {
+            _ if self.state >= TaskState::Assigned => None,
+            TaskReason::WaitsForNetwork => Some(Wait::Network),
+            TaskReason::WaitsForService => Some(Wait::Service),
+            TaskReason::WaitsForData => Some(Wait::Data),
+            TaskReason::WaitsForNode => Some(Wait::Node),
+            _ => None,
+        }
     }
     /// Returns the result of the container's health checks, if it has any.
     pub fn health(&self) -> Option<&HealthStatus> {

@@ -172,7 +172,7 @@ impl From<&Node> for v1::Node {
 impl From<NodeReason> for Reason {
     fn from(reason: NodeReason) -> Self {
         match reason {
-            NodeReason::Other => Reason::Other,
+            NodeReason::Other | NodeReason::ShutDown => Reason::Other,
             NodeReason::Left => Reason::Left,
             NodeReason::DaemonSilent => Reason::DaemonSilent,
         }
@@ -181,11 +181,12 @@ impl From<NodeReason> for Reason {
 
 fn reason(s: &v1::NodeStatus) -> NodeReason {
     match Reason::try_from(s.reason) {
-        Ok(Reason::NotSent) => stored_reason::node(&s.message),
+        // A shutdown has no code of its own.
+        Ok(Reason::NotSent | Reason::Other) => stored_reason::node(&s.message),
         Ok(Reason::Left) => NodeReason::Left,
         Ok(Reason::DaemonSilent) => NodeReason::DaemonSilent,
         // A newer version may send reasons that this one does not have.
-        Ok(Reason::Other) | Err(_) => NodeReason::Other,
+        Err(_) => NodeReason::Other,
     }
 }
 

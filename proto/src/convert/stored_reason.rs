@@ -2,6 +2,7 @@
 
 use swarm_types::node::NodeReason;
 use swarm_types::task::reason::TaskReason;
+use swarm_types::task::state::TaskState;
 
 /// Returns the reason in the error text of a task's status.
 pub(crate) fn task(err: &str) -> TaskReason {
@@ -14,18 +15,32 @@ pub(crate) fn task(err: &str) -> TaskReason {
     }
 }
 
+/// Adds the two waits that are stored without a code: the state says whether the allocator or the scheduler has left the error.
+pub(crate) fn with_wait(reason: TaskReason, state: Option<TaskState>, err: &str) -> TaskReason {
+    match (reason, state) {
+        _ if err.is_empty() => reason,
+        (TaskReason::Other, Some(TaskState::New)) => TaskReason::WaitsForNetwork,
+        (TaskReason::Other, Some(TaskState::Pending)) => TaskReason::WaitsForNode,
+        _ => reason,
+    }
+}
+
 /// Returns the reason in the message of a node's status.
 pub(crate) fn node(message: &str) -> NodeReason {
     match message {
         "node said good-bye" => NodeReason::Left,
         "the daemon does not answer, its host does: tasks stay there for now" => NodeReason::DaemonSilent,
+        "node was shut down" => NodeReason::ShutDown,
         _ => NodeReason::Other,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use swarm_types::task::TaskStatus;
+
     use super::*;
+    use crate::v1;
 
     #[test]
     fn stored_texts_have_their_reasons() {
@@ -41,6 +56,21 @@ mod tests {
             assert_eq!(task(err), reason, "{err}");
         }
         assert_eq!(node("node said good-bye"), NodeReason::Left);
+        assert_eq!(node("node was shut down"), NodeReason::ShutDown);
         assert_eq!(node("heartbeat failure"), NodeReason::Other);
+    }
+
+    #[test]
+    fn a_wait_keeps_its_reason_without_a_code_of_its_own() {
+        for (state, reason, err) in [
+            (TaskState::New, TaskReason::WaitsForNetwork, "no available IPv4 addresses"),
+            (TaskState::Pending, TaskReason::WaitsForNode, "no suitable node"),
+            (TaskState::Pending, TaskReason::WaitsForData, "no suitable node"),
+            (TaskState::Pending, TaskReason::Other, ""),
+            (TaskState::Failed, TaskReason::Other, "unhealthy"),
+        ] {
+            let status = TaskStatus { state, reason, err: err.into(), ..TaskStatus::default() };
+            assert_eq!(TaskStatus::try_from(v1::TaskStatus::from(&status)).unwrap(), status);
+        }
     }
 }

@@ -309,7 +309,7 @@ impl From<&TaskStatus> for v1::TaskStatus {
 impl From<TaskReason> for Reason {
     fn from(reason: TaskReason) -> Self {
         match reason {
-            TaskReason::Other => Reason::Other,
+            TaskReason::Other | TaskReason::WaitsForNetwork | TaskReason::WaitsForNode => Reason::Other,
             TaskReason::NoBindSource => Reason::NoBindSource,
             TaskReason::NodeDown => Reason::NodeDown,
             TaskReason::ExitCode => Reason::ExitCode,
@@ -325,7 +325,7 @@ impl From<TaskReason> for Reason {
 impl v1::TaskStatus {
     /// Returns the reason on which programs act.
     pub fn task_reason(&self) -> TaskReason {
-        match Reason::try_from(self.reason) {
+        let reason = match Reason::try_from(self.reason) {
             Ok(Reason::NotSent) => stored_reason::task(&self.err),
             Ok(Reason::NoBindSource) => TaskReason::NoBindSource,
             Ok(Reason::NodeDown) => TaskReason::NodeDown,
@@ -337,7 +337,8 @@ impl v1::TaskStatus {
             Ok(Reason::Killed) => TaskReason::Killed,
             // A newer version may send reasons that this one does not have.
             Ok(Reason::Other) | Err(_) => TaskReason::Other,
-        }
+        };
+        stored_reason::with_wait(reason, state(self.state, "state").ok(), &self.err)
     }
 }
 

@@ -12,6 +12,10 @@ pub enum TaskReason {
     NodeDown,
     /// The program ended with an exit code other than 0, which is in the status of the container.
     ExitCode,
+    /// The task waits for an address, a port or a network.
+    WaitsForNetwork,
+    /// No node is suitable for the task.
+    WaitsForNode,
     /// The task starts once another service is ready (`depends_on`).
     WaitsForService,
     /// The task starts once an earlier one on its node has ceased to write to the same volume.
@@ -22,4 +26,17 @@ pub enum TaskReason {
     WaitsForGpu,
     /// The task was to stop, and was killed because it did not exit within its grace period.
     Killed,
+}
+
+/// What a task waits for before it is assigned to a node. It may wait forever.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// An address, a port or a network.
+    Network,
+    /// A service on which its own depends.
+    Service,
+    /// The node with the newest data of a volume or directory.
+    Data,
+    /// A suitable node.
+    Node,
 }

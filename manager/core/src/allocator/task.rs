@@ -177,10 +177,10 @@ impl Allocator {
 /// Stores why a task waits, but only once: the reason may change, and a full cluster must not rewrite a million tasks
 /// each time.
 fn set_wait_reason(plan: &mut Plan, task: &Task, why: String) {
-    if task.status.err.is_empty() {
+    if task.status.wait().is_none() {
         let mut task = task.clone();
         task.status.message = "pending network allocation".into();
-        task.status.set_err(TaskReason::Other, why);
+        task.status.set_err(TaskReason::WaitsForNetwork, why);
         plan.put_task(task, Reason::NothingFree);
     }
 }

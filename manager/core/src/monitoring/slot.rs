@@ -80,7 +80,7 @@ fn state<'a>(view: &View, slot: &'a Slot, task: &Task) -> State<'a> {
             let last = slot.tasks.iter().rfind(|old| has_ended(old) && !old.is_only_history());
             last.filter(|last| has_failed(last)).map_or(State::Done, |last| State::Delayed(last))
         }
-        () if status.state >= TaskState::Assigned || status.err.is_empty() => State::Starts,
+        () if status.wait().is_none() => State::Starts,
         () if status.reason == TaskReason::WaitsForService => State::Waits(Obstacle::Service),
         () if data::waits(view, task) => State::Waits(Obstacle::Data),
         () => State::Waits(Obstacle::Node),

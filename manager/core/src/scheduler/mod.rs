@@ -285,7 +285,7 @@ impl Scheduler {
             let key = GroupKey::waiting(task);
             let group = self.waiting.entry(key).or_insert_with(|| Group::new(task));
             let place = (task.slot, task.id);
-            if task.status.err.is_empty() {
+            if task.status.wait().is_none() {
                 group.unexplained.insert(place);
             } else {
                 group.unexplained.remove(&place);
@@ -481,7 +481,7 @@ impl Scheduler {
                 }
                 (reason, _) => {
                     let text = reason.into_iter().collect::<Summary>().to_string();
-                    set_wait_reason(plan, &task, TaskReason::Other, &text);
+                    set_wait_reason(plan, &task, TaskReason::WaitsForNode, &text);
                 }
             }
         }
@@ -562,7 +562,7 @@ fn set_wait_reasons(plan: &mut Plan, group: &Group) -> bool {
     let (reason, text) = match &group.blocked {
         Some(blocked) => match group.needs.as_ref().and_then(|needs| advice::of(plan, needs)) {
             Some(advice) => (TaskReason::WaitsForData, format!("{}: {advice}", blocked.summary)),
-            None => (TaskReason::Other, blocked.summary.to_string()),
+            None => (TaskReason::WaitsForNode, blocked.summary.to_string()),
         },
         None => (TaskReason::WaitsForService, group.unmet.clone()),
     };
@@ -571,7 +571,7 @@ fn set_wait_reasons(plan: &mut Plan, group: &Group) -> bool {
         if plan.is_full() {
             return false;
         }
-        if let Some(task) = plan.task(id).filter(|task| anew || task.status.err.is_empty()).cloned() {
+        if let Some(task) = plan.task(id).filter(|task| anew || task.status.wait().is_none()).cloned() {
             set_wait_reason(plan, &task, reason, &text);
         }
     }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_types::node::NodeReason;
 use swarm_types::node::{Availability, Node};
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
@@ -16,7 +17,6 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::filter::fits_forever;
-use crate::node::absence::SHUT_DOWN;
 use crate::orchestrator::slot::{Slot, key_of};
 use crate::store::View;
 
@@ -32,7 +32,8 @@ pub(crate) fn share(view: &View, task: &Task, now: Timestamp) -> Option<(usize, 
     let Mode::Replicated { replicas: replicas @ 2.. } = service.spec.mode else {
         return None;
     };
-    let is_off = |node: &&Arc<Node>| node.description.is_shutting_down || node.status.message == SHUT_DOWN;
+    let is_off =
+        |node: &&Arc<Node>| node.description.is_shutting_down || node.status.reason == NodeReason::ShutDown;
     let is_replacement =
         matches!(task.origin.cause, Cause::NodeShutDown | Cause::NodeDown | Cause::TaskEnded);
     if !is_replacement || !view.nodes().any(|node| is_off(&node)) {
@@ -80,7 +81,7 @@ mod tests {
             world.set_task(task, TaskState::Shutdown);
         }
         world.set_state(name, NodeState::Down);
-        world.edit_node(name, |node| node.status.message = SHUT_DOWN.into());
+        world.edit_node(name, |node| node.status.reason = NodeReason::ShutDown);
     }
 
     fn boot(world: &mut Testbed, name: &str) {

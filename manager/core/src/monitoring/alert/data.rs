@@ -15,7 +15,6 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::reason::TaskReason;
-use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeCopy};
@@ -32,8 +31,7 @@ const MOST_COPIES: usize = 3;
 
 /// Returns the volume for whose data a task waits: its node takes no tasks, or the data is being moved, saved or restored.
 pub(in crate::monitoring) fn awaited(view: &View, task: &Task) -> Option<Arc<Volume>> {
-    let has_no_node = task.is_wanted() && task.slot != 0 && task.status.state < TaskState::Assigned;
-    if !has_no_node || task.status.err.is_empty() {
+    if !task.is_wanted() || task.slot == 0 || task.status.wait().is_none() {
         return None;
     }
     // Tasks with caches start anywhere.

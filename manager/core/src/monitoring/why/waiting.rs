@@ -53,14 +53,14 @@ pub(super) fn groups<'a>(view: &'a View, service: &Service) -> Vec<Group<'a>> {
 pub(super) fn finding(view: &View, service: &Service, group: &[&Arc<Task>], only: Option<NodeId>) -> Finding {
     let first = group[0];
     let names: Vec<String> = group.iter().map(|task| task_name(view, task)).collect();
-    let reason = if first.status.err.is_empty() { "not scheduled yet" } else { first.status.err.as_str() };
+    let reason = if first.status.wait().is_none() { "not scheduled yet" } else { first.status.err.as_str() };
     let text = format!("pending since {}: {reason}", minute(first.meta.created_at));
     let mut finding = Finding::new(Topic::Waits, &listed(&names), text);
     if first.status.reason == TaskReason::WaitsForService {
         finding.remedies = of_dependencies(view, service);
         return finding;
     }
-    if first.status.err.is_empty() {
+    if first.status.wait().is_none() {
         return finding;
     }
     let tasks = group.len() as u64;

@@ -78,7 +78,7 @@ fn hand_over(plan: &mut Plan, service: &Service, old: &Task, new: &Task, now: Ti
         && (new.node.is_empty() || plan.node(&new.node).is_some_and(|node| node.takes_tasks()));
     let failure = if new.node == old.node {
         Some("no other node was better any more")
-    } else if new.status.state < TaskState::Assigned && !new.status.err.is_empty() {
+    } else if new.status.wait().is_some() {
         Some(new.status.err.as_str())
     } else {
         (limit <= now).then_some("it did not start within 30 minutes")

@@ -13,7 +13,7 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::RestartCondition;
-use swarm_types::task::reason::TaskReason;
+use swarm_types::task::reason::Wait;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
@@ -112,10 +112,7 @@ pub(super) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
         other.status.state.consumes_resources()
             && view.node(&other.node).is_some_and(|node| node.status.state != NodeState::Down)
     };
-    let status = &task.status;
-    status.state == TaskState::Pending
-        && !status.err.is_empty()
-        && status.reason != TaskReason::WaitsForService
+    matches!(task.status.wait(), Some(Wait::Node | Wait::Data))
         && !slot.tasks.iter().any(holds_place)
         && !slot.tasks.iter().any(is_in_plan)
 }

@@ -13,7 +13,7 @@ use swarm_types::node::Node;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::UpdatePolicy;
-use swarm_types::task::reason::TaskReason;
+use swarm_types::task::reason::Wait;
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
@@ -254,10 +254,9 @@ impl Progress {
     /// Checks a new task that has no node yet, while its predecessor runs.
     fn look_for_room(&mut self, view: &View, new: &Task, now: Timestamp) {
         let (status, watch) = (&new.status, self.monitor.period);
-        let waits = status.state < TaskState::Assigned && !status.err.is_empty();
+        let waits = status.wait().is_some_and(|wait| wait != Wait::Service);
         let patience = if status.state == TaskState::New { watch.max(ADDRESS_WAIT) } else { watch };
         if waits
-            && status.reason != TaskReason::WaitsForService
             && !is_held(view, &new.spec, new)
             && !fits_its_node(view, new)
             && !self.wait_until(status.applied_at.plus(patience), now)

@@ -122,7 +122,7 @@ impl Batch {
         // The update tolerates this failure, or it is about to end.
         let has_failed =
             current().any(|task| task.meta.created_at >= started && monitor.fails_update(view, slot, task));
-        let lacks_place = new.status.state < TaskState::Assigned && !new.status.err.is_empty();
+        let lacks_place = new.status.wait().is_some();
         // A repeated deploy needs a new result.
         let has_passed_before = passed_at(new).is_some();
         let is_absent =

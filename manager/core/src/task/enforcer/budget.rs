@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 
 use crate::plan::Plan;
 use crate::service::update::policy;
@@ -33,7 +32,7 @@ impl Replicas {
         let has_accepting = wanted().any(|task| task.accepts_connections());
         let (mut up, mut serving, mut coming) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for task in wanted() {
-            let has_no_place = task.status.state < TaskState::Assigned && !task.status.err.is_empty();
+            let has_no_place = task.status.wait().is_some();
             if task.is_up() {
                 up.insert(task.slot);
                 serving.extend((!has_accepting || !task.is_closed()).then_some(task.slot));
@@ -78,6 +77,8 @@ mod tests {
     use swarm_types::service::{Mode, ServiceSpec};
     use swarm_types::testing;
     use swarm_types::time::Timestamp;
+
+    use swarm_types::task::state::TaskState;
 
     use super::*;
     use crate::testbed::Testbed;

@@ -230,9 +230,7 @@ fn relief(task: &Arc<Task>) -> Option<Relief> {
         _ if !task.is_wanted() || !task.is_live() => None,
         TaskState::Running => Some(Relief::Runs),
         TaskState::Ready if task.desired_state == TaskState::Ready => Some(Relief::Ready(task.clone())),
-        state if state < TaskState::Assigned && !task.status.err.is_empty() => {
-            Some(Relief::Waits(task.clone()))
-        }
+        _ if task.status.wait().is_some() => Some(Relief::Waits(task.clone())),
         _ => Some(Relief::Comes(task.clone())),
     }
 }

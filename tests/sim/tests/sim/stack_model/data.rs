@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::control::apply::{Command, apply};
-use swarm_manager_core::node::absence::SHUT_DOWN;
 use swarm_manager_core::volume::directory::choice;
 use swarm_manager_core::volume::moving::{self, Action};
 use swarm_stack::StackSpec;
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{IdSource, NodeId, Seed};
+use swarm_types::node::NodeReason;
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::rollout::Rollout;
 use swarm_types::task::Task;
@@ -81,7 +81,7 @@ const STEPS: &[Step] = &[
         team.deploy();
     }),
     ("clean shutdown", Team::shut_down),
-    ("power cut", |team, node| team.power_off(node, "")),
+    ("power cut", |team, node| team.power_off(node, NodeReason::Other)),
     ("drain", Team::drain),
     ("activate all nodes", |team, _| team.activate()),
     ("stack rm and deploy", |team, _| team.remove_and_deploy()),
@@ -177,7 +177,7 @@ impl Team {
     fn lose_disk(&mut self) {
         self.activate();
         let node = self.directory().node;
-        self.power_off(node.as_str(), "");
+        self.power_off(node.as_str(), NodeReason::Other);
         let files = self.directory().copies.remove(&node).unwrap();
         self.activate();
         self.directory().copies.insert(node, files);
@@ -206,14 +206,14 @@ impl Team {
         self.world
             .edit_node(name, |node| (node.description.is_shutting_down, node.status.since) = (true, now));
         self.wait(30 * SECOND);
-        self.power_off(name, SHUT_DOWN);
+        self.power_off(name, NodeReason::ShutDown);
     }
 
-    fn power_off(&mut self, name: &str, message: &str) {
+    fn power_off(&mut self, name: &str, reason: NodeReason) {
         let now = self.world.now;
         self.world.edit_node(name, |node| {
             (node.status.state, node.status.since) = (NodeState::Down, now);
-            (node.status.message, node.description.is_shutting_down) = (message.to_owned(), false);
+            (node.status.reason, node.description.is_shutting_down) = (reason, false);
         });
     }
 
@@ -317,7 +317,7 @@ impl Team {
     fn start_empty(&mut self) {
         self.activate();
         let lost = self.directory().node;
-        self.power_off(lost.as_str(), "");
+        self.power_off(lost.as_str(), NodeReason::Other);
         self.wait(SETTLED);
         let path = self.file.directory();
         let names_the_way = |err: &str| {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_manager_core::control::data;
-use swarm_manager_core::node::absence::SHUT_DOWN;
 use swarm_manager_core::service::rebalance;
 use swarm_types::data::{Content, DataKind, DataObject};
 use swarm_types::id::NodeId;
+use swarm_types::node::NodeReason;
 use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::Mode;
 use swarm_types::task::Task;
@@ -274,7 +274,8 @@ fn reboot(model: &mut Model) {
         model.world.edit_node(name, |node| {
             (node.status.state, node.status.since, node.description.is_shutting_down) =
                 (state, now, is_shutting_down);
-            node.status.message = if state == NodeState::Down { SHUT_DOWN.into() } else { String::new() };
+            node.status.reason =
+                if state == NodeState::Down { NodeReason::ShutDown } else { NodeReason::Other };
         });
     };
     NODES.into_iter().for_each(|name| set(model, name, NodeState::Ready, true));

@@ -45,9 +45,13 @@ impl Sessions {
             Reason::NodeRegistered
         } else if let Some(gone) = self.gone.get(id) {
             node.status.state = NodeState::Down;
-            (node.status.reason, node.status.message) = (NodeReason::Other, gone.message.into());
-            if matches!(gone.reason, Reason::NodeLeft) {
-                node.status.reason = NodeReason::Left;
+            node.status.message = gone.message.into();
+            node.status.reason = match gone.reason {
+                Reason::NodeLeft => NodeReason::Left,
+                Reason::NodeShutDown => NodeReason::ShutDown,
+                _ => NodeReason::Other,
+            };
+            if node.status.reason == NodeReason::Left {
                 // Its standalone containers lose their networks, and continue to run.
                 node.description.network.standalone.clear();
             }
