@@ -30,16 +30,12 @@ use crate::node::dispatcher::{
     Assignments, Close, Delivery, Networks, NetworksDelivery, Overload, Registration, Sessions, Statuses,
     Verdict,
 };
-use crate::orchestrator::Orchestrator;
 use crate::plan::{MAX_CHANGES, Plan};
 use crate::scheduler::Scheduler;
 use crate::service::pre_deploy::Steps;
-use crate::service::rebalance::Rebalancer;
-use crate::service::update::Update;
+use crate::slot::Slots;
 use crate::store::{Event, View};
-use crate::task::enforcer::Enforcer;
 use crate::task::reaper::Reaper;
-use crate::task::restart::Restart;
 use crate::volume::copies::Copies;
 use crate::volume::standby::control_loop::Standbys;
 
@@ -64,16 +60,11 @@ pub const LOOPS: &[(&str, Restore)] = &[
     ("standby", |view| Box::new(Standbys::restore(view))),
     ("exposure", |view| Box::new(Exposure::restore(view))),
     ("logins", |view| Box::new(crate::web::login::EndedLogins::restore(view))),
-    ("enforcer", |view| Box::new(Enforcer::restore(view))),
-    // Before the loops that start and stop tasks, so that they act on its removals in the same pass.
+    // Before the slots, so that they act on its removals in the same pass.
     ("deploys", |view| Box::new(crate::stack::finish::Deploys::restore(view))),
     ("pre-deploy", |view| Box::new(Steps::restore(view))),
-    ("orchestrator", |view| Box::new(Orchestrator::restore(view))),
-    ("restart", |view| Box::new(Restart::restore(view))),
+    ("slots", |view| Box::new(Slots::restore(view))),
     ("job runs", |view| Box::new(JobRuns::restore(view))),
-    ("update", |view| Box::new(Update::restore(view))),
-    // Just before the scheduler, so that the nodes are still as it has seen them.
-    ("rebalancer", |view| Box::new(Rebalancer::restore(view))),
     ("allocator", |view| Box::new(Allocator::restore(view))),
     ("scheduler", |view| Box::new(Scheduler::restore(view))),
     ("reaper", |view| Box::new(Reaper::restore(view))),

@@ -14,6 +14,7 @@ pub mod control;
 pub mod job;
 pub mod orchestrator;
 pub mod service;
+pub mod slot;
 pub mod stack;
 pub mod task;
 pub mod volume;

@@ -293,19 +293,16 @@ fn check_loops(world: &Testbed) -> Reached {
         check_loop("standby", &loops.standbys, world),
         check_loop("exposure", &loops.exposure, world),
         check_loop("logins", &loops.logins, world),
-        check_loop("enforcer", &loops.enforcer, world),
         check_loop("deploys", &loops.deploys, world),
         check_loop("pre-deploy", &loops.steps, world),
-        check_loop("orchestrator", &loops.orchestrator, world),
-        check_loop("restart", &loops.restart, world),
+        check_loop("slots", &loops.slots, world),
         check_loop("job runs", &loops.job_runs, world),
-        check_loop("update", &loops.update, world),
-        check_loop("rebalancer", &loops.rebalancer, world),
         check_loop("allocator", &loops.allocator, world),
         check_loop("scheduler", &loops.scheduler, world),
         check_loop("reaper", &loops.reaper, world),
     ];
-    planned.into_iter().flatten().collect()
+    let reasons = SLOT_REASONS.into_iter().filter(|reason| world.last_plan.contains(reason));
+    planned.into_iter().flatten().chain(reasons).collect()
 }
 
 /// Checks that there are never more tasks than the specs allow, after a pass that was not cut short.
@@ -513,6 +510,9 @@ fn check_cases<S: Strategy>(
     assert!(missed.is_empty(), "no input has reached {missed:?}");
 }
 
+/// A reason for each cause on which the loop `slots` acts.
+const SLOT_REASONS: [&str; 6] =
+    ["scaled up", "task ended", "node drained", "node down", "spec changed", "rebalancing"];
 /// Loops that get their input from `data.rs`.
 const DATA_LOOPS: [&str; 2] = ["copies", "homes"];
 /// Loops that get their input from `commands.rs`.
@@ -529,7 +529,7 @@ fn loops_obey() {
         .iter()
         .map(|(name, _)| *name)
         .filter(|name| !DATA_LOOPS.contains(name) && !COMMAND_LOOPS.contains(name));
-    let claims = Vec::from_iter(own.chain(["replicas", "reservations", "GPUs"]));
+    let claims = Vec::from_iter(own.chain(SLOT_REASONS).chain(["replicas", "reservations", "GPUs"]));
     check_cases(192, (prop::collection::vec(op(), 1..60), room()), &claims, |(ops, room)| obey(&ops, room));
 }
 

@@ -24,18 +24,14 @@ use crate::control;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::domain::exposure::Exposure;
 use crate::job::run::JobRuns;
-use crate::orchestrator::Orchestrator;
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
 use crate::service::pre_deploy::Steps;
-use crate::service::rebalance::Rebalancer;
-use crate::service::update::Update;
 use crate::service::{change, release};
+use crate::slot::Slots;
 use crate::stack::finish::Deploys;
 use crate::store::{Draft, Event, Refused, Store, Transaction, View};
-use crate::task::enforcer::Enforcer;
 use crate::task::reaper::Reaper;
-use crate::task::restart::Restart;
 use crate::volume::copies::Copies;
 use crate::volume::directory::homes::Homes;
 use crate::volume::standby::control_loop::Standbys;
@@ -49,14 +45,10 @@ pub(crate) struct Loops {
     pub(crate) standbys: Standbys,
     pub(crate) exposure: Exposure,
     pub(crate) logins: EndedLogins,
-    pub(crate) enforcer: Enforcer,
     pub(crate) deploys: Deploys,
     pub(crate) steps: Steps,
-    pub(crate) orchestrator: Orchestrator,
-    pub(crate) restart: Restart,
+    pub(crate) slots: Slots,
     pub(crate) job_runs: JobRuns,
-    pub(crate) update: Update,
-    pub(crate) rebalancer: Rebalancer,
     pub(crate) allocator: Allocator,
     pub(crate) scheduler: Scheduler,
     pub(crate) reaper: Reaper,
@@ -70,14 +62,10 @@ impl Loops {
             standbys: Standbys::restore(view),
             exposure: Exposure::restore(view),
             logins: EndedLogins::restore(view),
-            enforcer: Enforcer::restore(view),
             deploys: Deploys::restore(view),
             steps: Steps::restore(view),
-            orchestrator: Orchestrator::restore(view),
-            restart: Restart::restore(view),
+            slots: Slots::restore(view),
             job_runs: JobRuns::restore(view),
-            update: Update::restore(view),
-            rebalancer: Rebalancer::restore(view),
             allocator: Allocator::restore(view),
             scheduler: Scheduler::restore(view),
             reaper: Reaper::restore(view),
@@ -94,14 +82,10 @@ impl Loops {
         f(&mut self.standbys);
         f(&mut self.exposure);
         f(&mut self.logins);
-        f(&mut self.enforcer);
         f(&mut self.deploys);
         f(&mut self.steps);
-        f(&mut self.orchestrator);
-        f(&mut self.restart);
+        f(&mut self.slots);
         f(&mut self.job_runs);
-        f(&mut self.update);
-        f(&mut self.rebalancer);
         f(&mut self.allocator);
         f(&mut self.scheduler);
         f(&mut self.reaper);

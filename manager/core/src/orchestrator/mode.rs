@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_types::id::NodeId;
-use swarm_types::node::Node;
+use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
+use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
@@ -47,7 +48,9 @@ pub fn surplus(
     let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
     for &number in active {
         let slot = Slot::read(view, &service.id, numbered(number));
-        let running = slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t));
+        let is_reachable = |t: &Task| view.node(&t.node).is_some_and(|n| n.status.state != NodeState::Down);
+        let running =
+            slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t) && is_reachable(t));
         match running.filter(|_| !is_broken(monitor, &slot, now)) {
             Some(task) => by_node.entry(task.node).or_default().insert(number),
             None => idle.insert(number),

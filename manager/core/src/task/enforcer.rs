@@ -161,6 +161,8 @@ impl Enforcer {
         if self.dirty_nodes.remove(node) {
             return self.look_at_node(plan, ctx, node);
         }
+        let mut tasks = Vec::from_iter(tasks);
+        tasks.sort_by_key(|id| plan.task(id).map(|task| (task.service, key_of(task))));
         for id in tasks {
             if plan.is_full() {
                 return false;
@@ -192,8 +194,9 @@ impl Enforcer {
 
     /// Checks all tasks of a node; returns false if the plan was full before the last.
     fn look_at_node(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: &NodeId) -> bool {
-        let tasks: Vec<TaskId> =
+        let mut tasks: Vec<TaskId> =
             plan.tasks_on_node(id).filter(|t| t.is_wanted() || t.is_live()).map(|t| t.id).collect();
+        tasks.sort_by_key(|id| plan.task(id).map(|task| (task.service, key_of(task))));
         for id in tasks {
             if plan.is_full() {
                 return false;
@@ -216,6 +219,10 @@ impl Enforcer {
     fn look_at_task(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>) {
         if task.node.is_empty() {
             return;
+        }
+        let slot = Slot::read(plan, &task.service, key_of(task));
+        if let Some(new) = slot.wanted().find(|new| new.relieves == task.id && new.is_live()) {
+            self.look_at_task(plan, ctx, new);
         }
         let node = plan.node(&task.node).cloned();
         let why = unfit(task, node.as_deref()).filter(|why| !stays_for_data(plan, task, *why));

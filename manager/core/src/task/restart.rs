@@ -142,14 +142,14 @@ fn look(plan: &mut Plan, ctx: &mut Context<'_>, service: &ServiceId, key: SlotKe
             .map(|t| t.id);
     let mut later = None;
     for task in &ended {
+        let fills = |t: &&Arc<Task>| t.is_live() && !handover::makes_way_for(plan, t, task);
+        let other = Some(task.id) != to_replace || slot.wanted().any(|t| fills(&t));
         // The task was rejected during its delay. Without this check, a spec that no node can prepare would be retried
         // without any pause.
-        if task.start_after > ctx.now {
+        if task.start_after > ctx.now && !other {
             later = Some(task.start_after);
             continue;
         }
-        let fills = |t: &&Arc<Task>| t.is_live() && !handover::makes_way_for(plan, t, task);
-        let other = Some(task.id) != to_replace || slot.wanted().any(|t| fills(&t));
         answer(plan, ctx, &service, &slot, task, other);
     }
     let slot = if ended.is_empty() { slot } else { Slot::read(plan, &service.id, key) };

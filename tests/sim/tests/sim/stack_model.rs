@@ -131,7 +131,7 @@ fn run_all(numbers: Range<u64>, run: fn(u64)) -> Reached {
     reached.into_inner().unwrap()
 }
 
-/// Fails if one of the loops has never planned a change, or a rule in one of the files has never had a subject.
+/// Fails if no change was planned by one of the loops or for one of the reasons, or a rule in one of the files has never had a subject.
 fn require(reached: &Reached, loops: &[&'static str], files: &[&str]) {
     // A few chosen seeds need not reach everything.
     if std::env::var_os("MODEL_SEEDS").is_some() {
@@ -180,13 +180,13 @@ fn seeded_sequences_keep_the_rules() {
     let reached = run_all(seeds(0..550), |seed| run_sequence(Variant::of(seed), step::ALL, seed));
     let loops = [
         "copies",
-        "enforcer",
         "deploys",
         "pre-deploy",
-        "orchestrator",
-        "restart",
-        "update",
-        "rebalancer",
+        "scaled up",
+        "task ended",
+        "node drained",
+        "spec changed",
+        "rebalancing",
         "allocator",
         "scheduler",
         "reaper",

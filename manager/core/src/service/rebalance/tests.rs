@@ -71,7 +71,7 @@ fn automate(world: &mut Testbed) {
 fn run(world: &mut Testbed, time: Duration) -> usize {
     let (end, mut fewest) = (world.now.plus(time), usize::MAX);
     for _ in 0..10_000 {
-        check_loop("rebalancer", &world.loops.rebalancer, world);
+        check_loop("slots", &world.loops.slots, world);
         let has_worked = world.pass() || world.agents();
         fewest = fewest.min(world.view().tasks().filter(|task| runs(task)).count());
         if !has_worked && world.now >= end {
@@ -218,7 +218,7 @@ fn automatic_moves_wait_until_the_node_has_been_ready_for_five_minutes() {
     // Only timers wake the loops here.
     world.settle(MINUTE);
     assert_eq!(world.spread(&ids[0]), "w1:1 w2:1 w3:1");
-    assert_eq!(world.loops.rebalancer.due, None, "a balanced cluster needs no rounds");
+    assert_eq!(world.loops.slots.rebalancer.due, None, "a balanced cluster needs no rounds");
 }
 
 #[test]

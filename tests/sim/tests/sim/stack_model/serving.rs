@@ -83,5 +83,5 @@ fn requests_reach_only_tasks_that_listen() {
         model.check(matches!(result, Rollout::Failed(_)), "a release that never listens fails");
         model.follow_requests("its restarts", 2 * SETTLED);
     });
-    require(&reached, &["enforcer", "update"], &["serving.rs"]);
+    require(&reached, &["node drained", "spec changed"], &["serving.rs"]);
 }

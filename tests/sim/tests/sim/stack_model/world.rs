@@ -227,6 +227,7 @@ impl World {
                 reach::planned(name);
             }
         }
+        plan.reasons().iter().for_each(|(_, reason)| reach::planned(reason.as_str()));
         if !plan.is_empty() || wake == Wake::Now {
             let transaction = plan.into_parts().0;
             swarm_tests_sim::plans::record(&transaction);
