@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control_loop::{ControlLoop, Wake};
-use swarm_manager_core::orchestrator::Orchestrator;
 use swarm_manager_core::plan::Plan;
 use swarm_manager_core::reason::Reason;
 use swarm_manager_core::scheduler::choose::choose;
 use swarm_manager_core::scheduler::needs;
 use swarm_manager_core::scheduler::node_info::NodeTable;
 use swarm_manager_core::scheduler::{GroupKey, Scheduler};
+use swarm_manager_core::slot::scaling::Scaling;
 use swarm_manager_core::store::{Draft, Event, Store, Transaction};
 use swarm_types::id::{IdSource, Seed, TaskId};
 use swarm_types::node::{Node, NodeState};
@@ -89,7 +89,7 @@ fn run(name: &str, nodes: u64, replicas: u64, constrained: bool) {
 /// Runs passes of orchestrator and scheduler until nothing is left to do.
 fn place_all(store: &mut Store) -> Measured {
     let mut ids = IdSource::new(Seed(1));
-    let mut orchestrator = Orchestrator::restore(&store.view());
+    let mut orchestrator = Scaling::restore(&store.view());
     let mut scheduler = Scheduler::restore(&store.view());
     let mut m = Measured::default();
     let start = Instant::now();

@@ -39,8 +39,8 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::leader::LOOPS;
 use crate::node::dispatcher::Statuses;
 use crate::plan::Plan;
-use crate::service::update::policy;
 use crate::store::{Draft, Object, Refused, Store, Transaction, View};
+use crate::task::rules::policy;
 use crate::volume::directory::survey::{Survey, is_unplaced};
 
 /// Most steps of a forecast.

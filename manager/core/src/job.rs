@@ -10,3 +10,4 @@
 pub mod control;
 pub(crate) mod cronjob;
 pub mod run;
+pub(crate) mod task;

@@ -12,7 +12,6 @@ pub mod reason;
 pub mod control;
 
 pub mod job;
-pub mod orchestrator;
 pub mod service;
 pub mod slot;
 pub mod stack;

@@ -25,10 +25,10 @@ use crate::control;
 use crate::control::cluster::Founding;
 use crate::control_loop::ControlLoop;
 use crate::leader::LOOPS;
-use crate::orchestrator::slot::{Slot, numbered};
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
 use crate::service::rebalance;
+use crate::slot::state::{Slot, numbered};
 use crate::store::{Change, Event, View};
 use crate::testbed::{Loops, Testbed};
 
@@ -341,7 +341,7 @@ fn check_bounds(world: &Testbed) -> Reached {
 /// Returns the tasks that hold resources of a node, without those that only start when their predecessor has ended.
 fn holders<'a>(view: &'a View, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
     view.tasks_on_node(node).filter(move |t| {
-        t.status.state.consumes_resources() && !crate::task::succession::takes_place(view, t)
+        t.status.state.consumes_resources() && !crate::slot::succession::takes_place(view, t)
     })
 }
 
@@ -359,9 +359,8 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     };
     let mut waiting: Vec<Arc<Task>> = view.tasks().filter(waits).filter(may_start).cloned().collect();
     // A group waits while the node of a task that it replaces has returned, but not reported yet.
-    let undecided = waiting
-        .iter()
-        .filter(|t| t.node.is_empty() && crate::task::enforcer::handover::may_be_needless(view, t));
+    let undecided =
+        waiting.iter().filter(|t| t.node.is_empty() && crate::slot::succession::may_be_needless(view, t));
     let undecided: BTreeSet<GroupKey> = undecided.map(|t| GroupKey::waiting(t)).collect();
     waiting.retain(|t| !t.node.is_empty() || !undecided.contains(&GroupKey::waiting(t)));
     // First the tasks of global services, by node; then group by group, slot by slot.
@@ -382,7 +381,7 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
         // A task that is to run at once needs a place of its own.
         let is_held = task.desired_state == TaskState::Ready;
         let old = view.task(&GroupKey::waiting(&task).predecessor).filter(|old| is_held && old.is_live());
-        let starts_first = old.is_some_and(|old| crate::task::enforcer::handover::starts_first(view, old));
+        let starts_first = old.is_some_and(|old| crate::slot::succession::starts_first(view, old));
         let best = |without: Option<&Arc<Task>>| {
             let infos = totals(view, &tasks, without);
             let fits = |(_, info): &(usize, &NodeInfo)| {

@@ -1,71 +1,47 @@
-//! Slot: the loop that creates and stops the tasks of services.
+//! Slot: what happens in the place of one replica, from its first task to its last.
 //!
 //! Reads:   services, tasks, nodes.
-//! Writes:  tasks, and the status of updates.
-//! Never:   chooses a node.
-//! Start:   [`Slots`].
+//! Writes:  the tasks of services: it creates, starts and stops them.
+//! Never:   chooses a node; stores its own progress, which follows from the tasks.
+//! Start:   [`State`], then [`next()`].
+//!
+//! ```text
+//!            added               runs                 drain, lost node, update, rebalancing
+//!   Empty ---------> Starting ---------> Serving ------------------------------------------> Handover
+//!                     ^    |              |   ^                                               |    |
+//!            restart  |    v     ends     |   +-- the new task takes over, or is withdrawn ---+    |
+//!                     Ended <-------------+                                                        |
+//!                       |                         Starting <-- the old task stops first -----------+
+//!                       v no restart
+//!                    Finished
+//! ```
+//!
+//! A slot can have several reasons to change at once: its node is drained during an update, and the new task crashes. If
+//! each reason had its own loop, each loop would have to know what the others do. So scaling, nodes, updates and the
+//! rebalancer only name a slot and a [`Cause`]. [`next()`] turns the state of the slot and that cause into one action, and
+//! every planned stop of a serving task passes the same [`Budget`]. A new case is a new row of that match.
+//!
+//! Files in reading order: `state.rs`, `cause.rs`, `next.rs`, `action.rs`, `budget.rs`, `control_loop.rs`. The causes come from
+//! `scaling.rs`, `departure.rs`, `service/update.rs` and `service/rebalance.rs`. The other files answer single questions.
 
-use crate::context::Context;
-use crate::control_loop::{ControlLoop, Wake};
-use crate::orchestrator::Orchestrator;
-use crate::plan::Plan;
-use crate::service::rebalance::Rebalancer;
-use crate::service::update::Update;
-use crate::store::{Event, View};
-use crate::task::enforcer::Enforcer;
-use crate::task::restart::Restart;
+pub(crate) mod action;
+mod awaited;
+mod backoff;
+mod budget;
+mod cause;
+mod control_loop;
+mod departure;
+pub mod mode;
+mod next;
+pub(crate) mod proof;
+pub mod scaling;
+pub mod state;
+pub mod succession;
+mod turns;
 
-/// The control loop.
-#[derive(Debug, Clone)]
-pub struct Slots {
-    orchestrator: Orchestrator,
-    enforcer: Enforcer,
-    restart: Restart,
-    update: Update,
-    pub(crate) rebalancer: Rebalancer,
-}
-
-impl ControlLoop for Slots {
-    fn restore(view: &View) -> Self {
-        Slots {
-            orchestrator: Orchestrator::restore(view),
-            enforcer: Enforcer::restore(view),
-            restart: Restart::restore(view),
-            update: Update::restore(view),
-            rebalancer: Rebalancer::restore(view),
-        }
-    }
-
-    fn observe(&mut self, event: &Event) {
-        self.orchestrator.observe(event);
-        self.enforcer.observe(event);
-        self.restart.observe(event);
-        self.update.observe(event);
-        self.rebalancer.observe(event);
-    }
-
-    fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
-        let mut wake = self.run(plan, |this, plan| this.orchestrator.plan(plan, ctx));
-        loop {
-            let before = plan.len();
-            let enforced = self.run(plan, |this, plan| this.enforcer.plan(plan, ctx));
-            let restarted = self.run(plan, |this, plan| this.restart.plan(plan, ctx));
-            if plan.len() == before {
-                wake = wake.min(enforced).min(restarted);
-                break;
-            }
-        }
-        wake = wake.min(self.run(plan, |this, plan| this.update.plan(plan, ctx)));
-        wake.min(self.rebalancer.plan(plan, ctx))
-    }
-}
-
-impl Slots {
-    /// Runs one part, and shows its changes to all of them.
-    fn run(&mut self, plan: &mut Plan, part: impl FnOnce(&mut Slots, &mut Plan) -> Wake) -> Wake {
-        let before = plan.len();
-        let wake = part(self, plan);
-        plan.fresh()[before..].iter().for_each(|event| self.observe(event));
-        wake
-    }
-}
+pub(crate) use action::{change, evict};
+pub(crate) use budget::Budget;
+pub(crate) use cause::{Cause, Urgency};
+pub use control_loop::Slots;
+pub(crate) use next::{Action, Pause, Situation, next};
+pub use state::State;

@@ -1,17 +1,12 @@
-//! Task: when a task is stopped, replaced and deleted.
+//! Task: the rules for a single task, and its deletion.
 //!
 //! Reads:   tasks, their services and nodes.
-//! Writes:  the desired state of tasks, their replacements and their removal.
-//! Never:   chooses a node.
+//! Writes:  the deletion of tasks.
+//! Never:   creates or stops a task: [`crate::slot`] does.
 //! Start:   [`rules`].
 //!
-//! Files in reading order: `rules.rs`, `enforcer.rs`, `succession.rs`, `awaited.rs`, `restart.rs`, `backoff.rs`, `reaper.rs`. In other
-//! crates: `types/src/task.rs`, `worker/core/src/step.rs`.
+//! Files in reading order: `rules.rs`, `dirty.rs`, `reaper.rs`. In other crates: `types/src/task.rs`, `worker/core/src/step.rs`.
 
-pub(crate) mod awaited;
-mod backoff;
-pub mod enforcer;
+pub mod dirty;
 pub mod reaper;
-pub mod restart;
 pub mod rules;
-pub mod succession;

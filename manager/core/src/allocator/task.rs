@@ -1,8 +1,8 @@
 //! Task: the network addresses of a new task, assigned before it gets a node.
 //!
 //! Reads:   new tasks, their services, networks.
-//! Writes:  Task.attachments with Task.status NEW -> PENDING; Task.status.err of a task that waits; the desired state
-//!          of a running task that has the address which its successor needs.
+//! Writes:  Task.attachments with Task.status NEW -> PENDING; Task.status.err of a task that waits; the cause
+//!          [`Cause::AddressNeeded`] for a running task that has the address which its successor needs.
 //! Never:   gives a task only some of its addresses.
 //! Start:   [`Allocator::look_at_tasks`].
 
@@ -20,9 +20,10 @@ use swarm_types::task::state::TaskState;
 use super::waiting::Blocker;
 use super::{Allocator, Full, is_new};
 use crate::context::Context;
-use crate::orchestrator::new_task;
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::state::{is_move, key_of};
+use crate::slot::{self, Budget, Cause};
 use crate::store::{Key, View};
 
 /// Returns the error for a subnet without a free address.
@@ -79,7 +80,7 @@ fn publishes(view: &View, task: &Task) -> bool {
 
 impl Allocator {
     /// Assigns addresses to new tasks in order of their ids: those not checked yet, and those whose wait may be over.
-    pub(super) fn look_at_tasks(&mut self, plan: &mut Plan, ctx: &Context<'_>) -> Result<(), Full> {
+    pub(super) fn look_at_tasks(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Result<(), Full> {
         loop {
             let (new, again) = (self.dirty.tasks.first().copied(), self.waiting.first());
             let Some(id) = new.into_iter().chain(again).min() else { break };
@@ -134,7 +135,7 @@ impl Allocator {
 
     /// Stops an old task whose reliever needs its address, because their service fills the network and both cannot run
     /// at once, as with stop-first. One pair at a time: the next one follows when this reliever has got its address.
-    fn make_way(&self, plan: &mut Plan, ctx: &Context<'_>, blocker: Blocker) {
+    fn make_way(&self, plan: &mut Plan, ctx: &mut Context<'_>, blocker: Blocker) {
         let Blocker::Address(network, _) = blocker else { return };
         if !plan.network(&network).is_some_and(|network| self.addresses.is_full(network)) {
             return;
@@ -143,16 +144,14 @@ impl Allocator {
             |old: &&Arc<Task>| old.is_live() && old.attachments.iter().any(|a| a.network == network);
         let beside = |id: &TaskId| {
             // Rebalancing is optional, so it gives its move up instead.
-            let task = plan.task(id).filter(|task| !crate::service::rebalance::is_move(task))?;
-            Some((task.clone(), plan.task(&task.relieves).filter(is_there)?.clone()))
+            let task = plan.task(id).filter(|task| !is_move(task))?;
+            plan.task(&task.relieves).filter(is_there).cloned()
         };
-        let pairs: Vec<(Arc<Task>, Arc<Task>)> = self.waiting.behind(&blocker).filter_map(beside).collect();
-        let Some((task, old)) = pairs.first().filter(|_| pairs.iter().all(|(_, old)| old.is_wanted())) else {
+        let holders: Vec<Arc<Task>> = self.waiting.behind(&blocker).filter_map(beside).collect();
+        let Some(old) = holders.first().filter(|_| holders.iter().all(|old| old.is_wanted())) else {
             return;
         };
-        new_task::set_desired(plan, old, TaskState::Shutdown, Reason::AddressNeeded);
-        // The update waits for this task, as for any task for which another was stopped first.
-        plan.put_task(Task { start_after: ctx.now, ..Task::clone(task) }, Reason::AddressNeeded);
+        slot::change(plan, ctx, &mut Budget::default(), (old.service, key_of(old)), Cause::AddressNeeded);
     }
 
     /// Returns the attachments of a task, or what it has to wait for and why.

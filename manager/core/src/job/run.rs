@@ -11,7 +11,7 @@
 
 mod due;
 mod event;
-mod progress;
+pub(super) mod progress;
 #[cfg(test)]
 mod tests;
 
@@ -19,18 +19,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
-use swarm_types::job::run::{Runs, SCHEDULED_AT};
+use swarm_types::job::run::SCHEDULED_AT;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use super::task;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::orchestrator::new_task::set_desired;
-use crate::orchestrator::slot::Slot;
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::state::Slot;
 use crate::store::{Event, Object, View};
 pub(crate) use due::{begin, is_busy};
 pub(crate) use event::describe;
@@ -109,42 +109,22 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
     }
     let mut runs = service.runs.as_deref().cloned().unwrap_or_default();
     let is_due = due::is_due(service, &runs, ctx.now);
-    let next_lost = progress::stop_lost(plan, service, is_due, ctx.now);
+    let next_lost = task::stop_lost(plan, service, is_due, ctx.now);
     if is_due {
-        progress::stop_outdated(plan, service, &mut runs);
+        task::stop_outdated(plan, service, &mut runs);
     }
     // A run that has just ended does not make the next one skip.
     progress::end_runs(plan, service, &mut runs, ctx.now);
     let next_due = due::decide(plan, service, &mut runs, ctx.now);
-    let next_timeout = progress::stop_runs(plan, service, &mut runs, ctx.now);
-    progress::create_tasks(plan, ctx, service, &mut runs);
-    forget(plan, service, &mut runs);
+    let next_timeout = task::stop_runs(plan, service, &mut runs, ctx.now);
+    task::create_tasks(plan, ctx, service, &mut runs);
+    task::forget(plan, service, &mut runs);
     // No update follows a rollback, so its status would stay open.
     if service.runs.as_deref() != Some(&runs) || service.update_status.is_some() {
         let changed = Service { runs: Some(Box::new(runs)), update_status: None, ..service.clone() };
         plan.put_service(changed, Reason::RunsChanged);
     }
     next_due.into_iter().chain(next_timeout).chain(next_lost).min()
-}
-
-/// Removes the runs that have left the history, with their tasks. Tasks from before the schedule go when it is full.
-fn forget(plan: &mut Plan, service: &Service, runs: &mut Runs) {
-    let Some(schedule) = &service.spec.schedule else { return };
-    let history = usize::try_from(schedule.history).unwrap_or(usize::MAX);
-    let mut ended: Vec<(Timestamp, Timestamp)> =
-        runs.all.iter().filter(|run| !run.is_open()).map(|run| (run.ended_at, run.due)).collect();
-    ended.sort_unstable();
-    let surplus = &ended[..ended.len().saturating_sub(history)];
-    runs.all.retain(|run| !surplus.contains(&(run.ended_at, run.due)));
-    let is_old = |task: &&Arc<Task>| {
-        let is_forgotten = runs.get(task.run).is_none() && (!task.run.is_zero() || ended.len() >= history);
-        is_forgotten && task.desired_state == TaskState::Shutdown
-    };
-    let old: Vec<Arc<Task>> =
-        plan.tasks_of_service(&service.id).filter(is_old).take(plan.room()).cloned().collect();
-    for task in old {
-        set_desired(plan, &task, TaskState::Remove, Reason::HistoryFull);
-    }
 }
 
 /// Makes a new task one of the run for `due`. The variable is in its spec, so nodes of all versions set it.

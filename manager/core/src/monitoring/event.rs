@@ -146,7 +146,7 @@ fn of_task(task: &Task, old: Option<&Task>, is_there: bool) -> Option<ClusterEve
     add("node", task.node.to_string());
     add("error", task.status.err.clone());
     add("notice", task.notice.clone());
-    if crate::service::rebalance::is_move(task) {
+    if crate::slot::state::is_move(task) {
         add("cause", "rebalancing".to_owned());
     }
     if let Some(container) = task.status.container.as_ref().filter(|_| state.is_terminal()) {

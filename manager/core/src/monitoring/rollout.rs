@@ -18,11 +18,14 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
 use swarm_types::time::Timestamp;
 
-use super::slot::{has_ended, is_any_stopping};
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::mode::belongs_on;
+use super::slot::is_any_stopping;
 use crate::service::update::{self, Progress};
+use crate::slot::mode::belongs_on;
+use crate::slot::proof;
+use crate::slot::state::ended_by_itself;
 use crate::store::View;
+use crate::task::dirty::is_dirty;
+use crate::task::rules::policy;
 use slot::State;
 
 /// Time for which tasks may wait for a node, or a node may try to prepare one, before the change has failed.
@@ -81,7 +84,7 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
         }
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
         // The next command must find the success recorded.
-        Some(_) if service.is_unproven && update::health::works(view, service, now) => None,
+        Some(_) if service.is_unproven && proof::works(view, service, now) => None,
         Some(started) => Some((Rollout::Succeeded, monitored_at(view, service, started, slots.is_empty()))),
         None if open.is_some_and(|status| is_decided_later(view, service, status, &slots, now)) => None,
         None => failure(view, service, slots, since).map(|(failure, at)| (Rollout::Failed(failure), at)),
@@ -112,7 +115,7 @@ fn failed_update(view: &View, service: &Service, status: &UpdateStatus) -> Optio
         true => task.spec_version + 1 == service.spec_version && is_dirty(view, task, service),
         false => task.spec_version == service.spec_version && task.meta.created_at >= status.started_at,
     };
-    let ended = view.tasks_of_service(&service.id).filter(|task| has_ended(task));
+    let ended = view.tasks_of_service(&service.id).filter(|task| ended_by_itself(task));
     let task = ended.filter(is_culprit).min_by_key(|task| task.status.applied_at);
     let message = match task.filter(|task| !task.status.err.is_empty()) {
         Some(task) => format!("{message}: {}", task.status.err),
@@ -139,7 +142,7 @@ fn all_run_since(service: &Service, slots: &[State]) -> Option<Timestamp> {
 
 /// True if the update stays open for the delay after its last task, when nothing can make it fail any more.
 fn ends_with_delay(service: &Service) -> bool {
-    let policy = update::policy(service);
+    let policy = policy(service);
     policy.delay > policy.watch() && !service.is_rolled_back_automatically()
 }
 
@@ -148,7 +151,7 @@ fn monitored_at(view: &View, service: &Service, started: Timestamp, has_no_task:
     let state = service.update_status.as_ref().map(|status| status.state);
     let monitor = match state == Some(UpdateState::RollbackCompleted) {
         true => service.spec.rollback_policy().watch(),
-        false => update::policy(service).watch(),
+        false => policy(service).watch(),
     };
     match has_no_task && service.spec.mode.is_per_node() {
         // Its tasks are about to be created, however short the period is.
@@ -167,7 +170,7 @@ fn is_decided_later(
     slots: &[State],
     now: Timestamp,
 ) -> bool {
-    let policy = update::policy(service);
+    let policy = policy(service);
     let acts = policy.failure_action != FailureAction::Continue;
     let progress = Progress::read(view, service, status.started_at, now);
     let has_no_result = |slot: &State| match slot {

@@ -1,4 +1,4 @@
-//! Slot: the state of a slot, on which the verdict, the alerts and the result of a rollout are based.
+//! Slot: what the state of a slot means for users: the basis of the verdict, the alerts and the result of a rollout.
 //!
 //! Reads:   the tasks of a slot, their nodes and volumes.
 //! Writes:  nothing.
@@ -11,12 +11,12 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::policy::RestartCondition;
-use swarm_types::task::reason::TaskReason;
+use swarm_types::task::reason::{TaskReason, Wait};
 use swarm_types::task::state::TaskState;
 
 use super::alert::data;
 use crate::node::absence::is_lost;
-use crate::orchestrator::slot::Slot;
+use crate::slot::state::{self, Handover, Slot, Stage, ended_by_itself};
 use crate::store::View;
 use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
 
@@ -64,26 +64,32 @@ pub(super) struct Standing<'a> {
 
 /// Returns the state of a slot; none if it has no task.
 pub(super) fn classify<'a>(view: &View, slot: &'a Slot) -> Option<Standing<'a>> {
-    let task = slot.wanted().filter(|task| task.is_live()).last().or_else(|| slot.newest())?;
+    let task = match slot.state() {
+        state::State::Starting(task) | state::State::Serving(task) | state::State::Finished(task) => task,
+        state::State::Handover(Handover { old, stage: Stage::NewEnded, .. }) => old,
+        state::State::Handover(Handover { new, .. }) => new,
+        state::State::Empty | state::State::Ended(_) => slot.newest()?,
+    };
     Some(Standing { task, state: state(view, slot, task), is_served: slot.wanted().any(|task| serves(task)) })
 }
 
 fn state<'a>(view: &View, slot: &'a Slot, task: &Task) -> State<'a> {
-    let status = &task.status;
     match () {
         () if has_succeeded(task) => State::Done,
-        () if has_ended(task) && decide(task) == Decision::Never => State::Failed,
+        () if ended_by_itself(task) && decide(task) == Decision::Never => State::Failed,
         () if !task.is_wanted() => of_stopped(task),
         () if is_lost(task) => State::Lost,
         () if serves(task) => State::Runs,
         () if waits_for_period(task) => {
-            let last = slot.tasks.iter().rfind(|old| has_ended(old) && !old.is_only_history());
+            let last = slot.tasks.iter().rfind(|old| ended_by_itself(old) && !old.is_only_history());
             last.filter(|last| has_failed(last)).map_or(State::Done, |last| State::Delayed(last))
         }
-        () if status.wait().is_none() => State::Starts,
-        () if status.reason == TaskReason::WaitsForService => State::Waits(Obstacle::Service),
-        () if data::waits(view, task) => State::Waits(Obstacle::Data),
-        () => State::Waits(Obstacle::Node),
+        () => match task.status.wait() {
+            None => State::Starts,
+            Some(Wait::Service) => State::Waits(Obstacle::Service),
+            Some(_) if data::waits(view, task) => State::Waits(Obstacle::Data),
+            Some(_) => State::Waits(Obstacle::Node),
+        },
     }
 }
 
@@ -113,11 +119,6 @@ pub(super) fn serves(task: &Task) -> bool {
 /// True if the task failed or could not start.
 pub(super) fn has_failed(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
-}
-
-/// True if the task ended without a request to stop.
-pub(super) fn has_ended(task: &Task) -> bool {
-    has_failed(task) || task.status.state == TaskState::Complete
 }
 
 /// True if a task of the service is stopping, which frees its ports and its reservation.

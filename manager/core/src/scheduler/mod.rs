@@ -42,8 +42,8 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency::Waiting;
 use crate::service::release;
+use crate::slot::succession::{self, may_be_needless};
 use crate::store::{Event, Object, View};
-use crate::task::enforcer::handover::{self, may_be_needless};
 use crate::volume::control::note_nodes;
 use crate::volume::directory::survey;
 use filter::{Kind, Summary, check};
@@ -360,7 +360,7 @@ impl Scheduler {
         else {
             return self.place_equal(plan, ctx, key);
         };
-        if handover::starts_first(plan, &old) {
+        if succession::starts_first(plan, &old) {
             // Tasks that are about to stop must not push their successors to nodes that have a replica already.
             let others =
                 overlapped.entry(key.service).or_insert_with(|| overlapped_tasks(plan, &key.service));

@@ -22,7 +22,7 @@ use super::filter::FilterReason;
 use super::node_info::NodeInfo;
 use super::volume::{Company, Home, home};
 use crate::control::encryption::encrypts;
-use crate::service::rebalance::is_move;
+use crate::slot::state::is_move;
 use crate::store::View;
 use crate::volume::directory::needs::Directories;
 use crate::volume::standby::{failover, switchover};

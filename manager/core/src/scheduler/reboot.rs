@@ -17,7 +17,7 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::filter::fits_forever;
-use crate::orchestrator::slot::{Slot, key_of};
+use crate::slot::state::{Slot, key_of};
 use crate::store::View;
 
 /// Time after the return of the first node for which the others are expected.

@@ -14,12 +14,12 @@ use swarm_types::time::Timestamp;
 
 use crate::control::history;
 use crate::monitoring::rollout;
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot;
-use crate::service::update::health::{Monitor, is_broken};
 use crate::service::update::trial::proof;
 use crate::service::{pre_deploy, release};
+use crate::slot::proof::{Monitor, is_broken};
+use crate::slot::state as slot;
 use crate::store::View;
+use crate::task::dirty::is_dirty;
 
 /// Difference between two specs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use swarm_types::time::Timestamp;
 
 use crate::control::history;
 use crate::node::absence::is_away;
-use crate::orchestrator::dirty::is_dirty;
 use crate::store::{Event, Object, View};
+use crate::task::dirty::is_dirty;
 use crate::task::rules::has_succeeded;
 
 /// Returns the first unmet dependency of a held release, as text.

@@ -1,11 +1,11 @@
 //! Rebalancer: moves running tasks to nodes that the scheduler ranks better, on request or automatically.
 //!
 //! Reads:   the cluster's request and setting, services, tasks, nodes.
-//! Writes:  relievers of running tasks, and the desired state of both; Cluster.rebalancing.
-//! Never:   chooses a node, or stops a task before its reliever is prepared on another one.
+//! Writes:  causes for slots; Cluster.rebalancing.
+//! Never:   chooses a node; creates or stops a task itself.
 //! Start:   [`Rebalancer::plan`].
 //!
-//! A move is a reliever like that of an update, with the cause [`Cause::Rebalanced`]. It begins only if it spreads the
+//! A move is a handover like that of an update. It begins only if it spreads the
 //! service more evenly, or equally well with more even totals of the nodes, so rebalancing ends. A service has one move at a
 //! time. Files in reading order: `eligibility.rs`, `load.rs`, `round.rs`, `moving.rs`, `control.rs`.
 
@@ -20,15 +20,14 @@ use std::time::Duration;
 
 use swarm_types::cluster::Cluster;
 use swarm_types::id::{ServiceId, TaskId};
-use swarm_types::task::Task;
-use swarm_types::task::origin::Cause;
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::orchestrator::new_task::{Start, put_beside};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::state::{is_move, key_of};
+use crate::slot::{self, Budget, Cause};
 use crate::store::{Event, Object, View};
 use load::Load;
 use moving::Stage;
@@ -43,7 +42,7 @@ const WINDOW_MS: u64 = 1_000;
 /// Time after a failed move in which the service is only rebalanced on a new request.
 const FAILURE_PAUSE: Duration = Duration::from_secs(3600);
 
-/// The control loop.
+/// Keeps the moves that are under way.
 #[derive(Debug, Clone, Default)]
 pub struct Rebalancer {
     /// New tasks of moves that may still need a step.
@@ -52,11 +51,6 @@ pub struct Rebalancer {
     load: Option<Load>,
     /// Time from which an automatic round may find a move; none: only after an event.
     due: Option<Timestamp>,
-}
-
-/// True if the rebalancer has created the task.
-pub(crate) fn is_move(task: &Task) -> bool {
-    task.origin.cause == Cause::Rebalanced
 }
 
 impl ControlLoop for Rebalancer {
@@ -83,7 +77,7 @@ impl ControlLoop for Rebalancer {
             if plan.is_full() {
                 return Wake::Now;
             }
-            match moving::advance(plan, &id, ctx.now) {
+            match moving::advance(plan, ctx, &id) {
                 Stage::Over => drop(self.moves.remove(&id)),
                 Stage::Monitored(until) => wake = wake.min(Wake::At(until)),
                 Stage::UnderWay(service, limit) => {
@@ -125,15 +119,13 @@ impl Rebalancer {
     ) -> Wake {
         let load = self.load.get_or_insert_with(|| Load::read(plan));
         let waits_until = match round::next(plan, cluster, &load.counts(plan, ctx.now), busy) {
-            Next::Move(service, old) => {
-                put_beside(
+            Next::Move(old) => {
+                slot::change(
                     plan,
                     ctx,
-                    &service,
-                    &old,
-                    Start::After(ctx.now),
-                    old.attempt,
-                    Reason::Rebalancing,
+                    &mut Budget::default(),
+                    (old.service, key_of(&old)),
+                    Cause::Rebalance,
                 );
                 return Wake::Now;
             }

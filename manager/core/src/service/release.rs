@@ -18,16 +18,16 @@ use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use super::dependency;
-use super::update::health::{self, Monitor};
 use crate::control::history;
 use crate::control_loop::Wake;
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::{self, Slot};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::filter::fits_forever;
+use crate::slot::proof::{self, Monitor};
+use crate::slot::state::{self as slot, Slot};
 use crate::stack::writer;
 use crate::store::{Draft, SlotKey, View};
+use crate::task::dirty::is_dirty;
 
 /// Purpose of a new task.
 #[derive(Debug, Clone, Copy)]
@@ -168,7 +168,7 @@ pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<
             status.started_at = now;
         }
     }
-    service.is_unproven = service.is_unproven && !health::works(plan, &service, now);
+    service.is_unproven = service.is_unproven && !proof::works(plan, &service, now);
     if !service.is_unproven && service.held_since().is_none() {
         service.release = Some(Release::default());
     }

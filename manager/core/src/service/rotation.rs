@@ -16,9 +16,9 @@ use swarm_types::task::{Task, TaskSpec};
 
 use super::change::replace_spec;
 use super::release;
-use crate::orchestrator::dirty::is_current;
-use crate::orchestrator::slot::{self, Slot};
+use crate::slot::state::{self as slot, Slot};
 use crate::store::{Draft, Key, View};
+use crate::task::dirty::is_current;
 use crate::task::rules::has_succeeded;
 
 /// Reason why the template of a service has changed.

@@ -1,60 +1,55 @@
-//! Update: the next step of an update or rollback of a service's template.
+//! Update: which slots an update or rollback takes next, and when it has ended.
 //!
 //! Reads:   a service, its tasks, nodes, and the services that it depends on.
-//! Writes:  replacements of tasks with another template; Service.update_status; Release.trial; on rollback Service.spec.
-//! Never:   stores its progress: that follows from the tasks' templates, states and times.
-//! Start:   [`Update::plan`], [`Progress::read`].
+//! Writes:  causes for slots; Service.update_status; Release.trial; on rollback Service.spec.
+//! Never:   creates or stops a task itself; stores its progress: that follows from the tasks' templates, states and times.
+//! Start:   [`step`], [`Progress::read`].
 //!
-//! An update belongs to one spec: a new spec clears `update_status`, and the next pass begins again. A running task
-//! continues until its successor has a node, its image and its container there; with start-first until that one runs,
-//! if there is room for both. A successor that cannot start stops nothing: the update pauses with the reason. While the
-//! [release] is held, no task is replaced.
+//! An update belongs to one spec: a new spec clears `update_status`, and the next pass begins again. A successor that cannot
+//! start stops nothing: the update pauses with the reason. While the [release] is held, no task is replaced.
 //!
-//! The parallelism is one budget across updates: a slot that is [broken](health::is_broken) is updated first, and uses
-//! the budget until it has a result. The first batch of an unproven template is a [trial].
+//! The parallelism holds across updates: a slot that is [broken](proof::is_broken) is updated first, and counts until it has a
+//! result. The first batch of an unproven template is a [trial]. Files in reading order: `standing.rs`, `progress.rs`,
+//! `trial.rs`, `failure.rs`, `status.rs`.
 
 mod failure;
-pub(crate) mod health;
-mod outdated;
 mod progress;
+mod standing;
 mod status;
 pub mod trial;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::node::Node;
 use swarm_types::service::release::Trial;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
-use swarm_types::task::policy::{FailureAction, UpdatePolicy};
+use swarm_types::task::Task;
+use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
 
 use failure::fail;
-use outdated::Outdated;
 pub use progress::Progress;
-pub(crate) use progress::is_held;
+use standing::Outdated;
+pub(crate) use standing::is_held;
 use status::{ended, is_rollback, put_status, running};
-use turns::Turns;
 
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::node::absence::{is_away, is_lost};
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::new_task::{Start, put_beside, replace, set_desired};
+use crate::node::absence::is_lost;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::scheduler::feasibility::no_room_for;
-use crate::scheduler::filter;
 use crate::service::dependency::{self, Waiting};
 use crate::service::release;
+use crate::slot::state::key_of;
+use crate::slot::{self, Budget, Cause, Pause, Urgency, proof};
 use crate::store::{Event, Object, View};
-use crate::task::rules::{Decision, decide};
+use crate::task::dirty::is_dirty;
+use crate::task::rules::{Decision, decide, policy};
 
-/// The control loop. Keeps the services that are being updated, so that events of others cost nothing.
+/// Keeps the services that are being updated, so that events of others cost nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Update {
     /// Services whose spec must be compared with all tasks: any of those may have become outdated.
@@ -64,7 +59,7 @@ pub struct Update {
     /// Updates that wait for other services.
     dependent: Waiting<ServiceId>,
     timers: BTreeSet<(Timestamp, ServiceId)>,
-    turns: Turns,
+    budget: Budget,
     /// Nodes that may satisfy different constraints now.
     nodes: BTreeSet<NodeId>,
 }
@@ -86,7 +81,7 @@ impl ControlLoop for Update {
             Event::Created(Object::Task(t))
             | Event::Updated { new: Object::Task(t), .. }
             | Event::Deleted(Object::Task(t)) => {
-                self.changed.extend(self.turns.woken(&t.node));
+                self.changed.extend(self.budget.turns.woken(&t.node));
                 if let Some(touched) = self.rolling.get_mut(&t.service) {
                     *touched = true;
                 }
@@ -111,7 +106,7 @@ impl ControlLoop for Update {
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
-        self.turns.begin();
+        self.budget.begin();
         let mut due = std::mem::take(&mut self.changed);
         for node in std::mem::take(&mut self.nodes) {
             // Tasks with an older spec version, which were kept because their node satisfied the new constraints.
@@ -137,7 +132,7 @@ impl ControlLoop for Update {
                 self.await_events(plan, id);
                 self.timers.extend(if let Wake::At(at) = wake { Some((at, id)) } else { None });
             }
-            let next = step(plan, ctx, &id, &mut self.turns);
+            let next = step(plan, ctx, &id, &mut self.budget);
             // Other services may wait for these changes.
             let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
             due.extend(woken.filter(|other| *other != id && dependency::depends_on(plan, other, &id)));
@@ -185,7 +180,7 @@ fn rest(progress: &Progress) -> Next {
     if progress.held > 0 { Next::Event } else { Next::Nothing }
 }
 
-fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turns) -> Next {
+fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Budget) -> Next {
     let Some(service) = plan.service(id).cloned() else { return Next::Nothing };
     if service.spec.mode.is_job() || service.is_scheduled() {
         // A job has no tasks to replace: it runs again with the spec that it has returned to.
@@ -206,8 +201,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
             let since = status.as_ref().map_or(ctx.now, |status| status.started_at);
             let progress = Progress::read(plan, &service, since, ctx.now);
             // A node that was down for a moment has left a running task with a successor that no update watches.
-            let has_begun = status.is_none() && progress.beside.iter().any(|(old, _)| !is_lost(old));
-            if !progress.has_outdated() && progress.relieved.is_empty() && !has_begun {
+            let has_begun = status.is_none() && progress.beside.iter().any(|old| !is_lost(old));
+            if !progress.has_outdated() && progress.ripe.is_empty() && !has_begun {
                 return rest(&progress);
             }
         }
@@ -217,19 +212,19 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
     let started = status.filter(open).map_or(ctx.now, |s| s.started_at);
     let progress = Progress::read(plan, &service, started, ctx.now);
     let policy = policy(&service);
-    if service.held_since().is_some() && !progress.done {
-        return advance(plan, ctx, &service, &progress, started, turns);
+    if service.held_since().is_some() && !progress.is_done() {
+        return advance(plan, ctx, &service, &progress, started, budget);
     }
     if progress.has_failed(policy) && policy.failure_action != FailureAction::Continue {
-        let why = match progress.failure {
+        let why = match progress.failures.first() {
             Some(task) => format!("failure or early termination of task {task}"),
             None => "failure of a task".to_owned(),
         };
-        return fail(plan, &service, &progress, started, &why);
+        return fail(plan, ctx, &service, &progress, started, &why);
     }
     if let Some(why) = progress.no_room.as_ref().filter(|_| policy.failure_action != FailureAction::Continue)
     {
-        return fail(plan, &service, &progress, started, why);
+        return fail(plan, ctx, &service, &progress, started, why);
     }
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
@@ -237,25 +232,17 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, turns: &mut Turn
         plan.put_service(service, Reason::TrialPassed);
         return Next::More;
     }
-    if progress.done {
+    if progress.is_done() {
         let status = ended(&service, &progress, started, ctx.now);
         // Failures within the allowed ratio do not count. Without any task, nothing is known.
-        let has_run = release::has_started(plan, &service, service.template())
-            && !health::is_unfinished(plan, &service);
+        let has_run =
+            release::has_started(plan, &service, service.template()) && !proof::is_unfinished(plan, &service);
         let is_unproven =
             service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);
         put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);
         return rest(&progress);
     }
-    advance(plan, ctx, &service, &progress, started, turns)
-}
-
-/// Returns the policy that applies now: a rollback has its own.
-pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
-    match service.update_status.as_ref().map(|status| status.state) {
-        Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback_policy(),
-        _ => &service.spec.update,
-    }
+    advance(plan, ctx, &service, &progress, started, budget)
 }
 
 /// True if the task has an outdated template, and is wanted or may be the last one of its slot.
@@ -270,77 +257,53 @@ fn advance(
     service: &Service,
     progress: &Progress,
     started: Timestamp,
-    turns: &mut Turns,
+    budget: &mut Budget,
 ) -> Next {
     let (policy, mut next) = (policy(service), progress.next);
-    let prepared = progress.beside.iter().filter(|(_, new)| new.status.state == TaskState::Ready);
-    let prepared: BTreeMap<_, _> = prepared.map(|(old, new)| (old.id, new)).collect();
-    for old in &progress.relieved {
+    for &(key, cause) in &progress.ripe {
         if plan.is_full() {
             return Next::More;
         }
-        match prepared.get(&old.id).map_or(Ok(()), |new| turns.take(plan, new, ctx.now)) {
-            Ok(()) => set_desired(plan, old, TaskState::Shutdown, Reason::SpecChanged),
-            Err(at) => next = next.into_iter().chain([at]).min(),
+        if let Some(Pause::Until(at)) = slot::change(plan, ctx, budget, (service.id, key), cause) {
+            next = next.into_iter().chain([at]).min();
         }
     }
     let width = if policy.parallelism == 0 { u64::MAX } else { policy.parallelism };
     let waits = dependency::not_ready(plan, service);
     let (mut free, mut gate) = (width.saturating_sub(progress.busy), None);
     for slot in progress.outdated.iter().filter(|_| waits.is_none()) {
-        if (!slot.is_idle || slot.recovers) && free == 0 {
+        if slot.urgency != Urgency::Idle && free == 0 {
             continue;
         }
         if plan.is_full() {
             return Next::More;
         }
-        if !slot.is_idle {
+        if slot.urgency == Urgency::Serving {
             // Checked once a step, because all slots have the same template.
             let closed = gate.get_or_insert_with(|| no_room_for(plan, service));
             if let Some(why) = closed.clone() {
                 // Idle slots may have got successors in this step, which must be withdrawn too.
                 let progress = Progress::read(plan, service, started, ctx.now);
-                return fail(plan, service, &progress, started, &why);
+                return fail(plan, ctx, service, &progress, started, &why);
             }
         }
-        let before = plan.fresh().len();
-        take(plan, ctx, service, slot);
-        // The next step knows whether an idle slot has found a node, and so uses the budget.
-        if !slot.is_idle || plan.fresh().len() > before {
-            free = free.saturating_sub(1);
-        }
+        begin(plan, ctx, budget, slot);
+        // The next step knows whether an idle slot has found a node, and so stays busy.
+        free = free.saturating_sub(1);
     }
     put_status(plan, service, running(service, started, waits));
     next.map_or(Next::Event, Next::Wake)
 }
 
-fn take(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, slot: &Outdated) {
-    let old = &slot.old;
-    for other in &slot.relievers {
-        set_desired(plan, other, TaskState::Remove, Reason::SpecChanged);
-    }
-    // The new template may not fit the node of a global task, or the node is down: then the node gets the new task when
-    // it returns.
-    let stays = |node: &Arc<Node>| filter::fits_forever(&service.spec.task, node);
-    if old.slot == 0 && (is_away(plan, old) || !plan.node(&old.node).is_some_and(stays)) {
-        set_desired(plan, old, TaskState::Shutdown, Reason::SpecChanged);
-        return;
-    }
-    let stopped = !old.status.state.consumes_resources();
-    // A lost task may still serve, and continues if its node returns before another can take the slot.
-    if stopped || slot.is_idle && !(slot.recovers && is_lost(old)) {
-        // A task with a node may already run, and a waiting one may wait for its predecessor to stop.
-        let is_first = stopped && old.desired_state != TaskState::Ready;
-        let start = if is_first { Start::Now } else { Start::After(ctx.now) };
-        replace(plan, ctx, service, old, start, Attempt::default(), Reason::SpecChanged);
-        return;
-    }
-    // The new task is prepared while the old one runs. Whether both may run at once is decided when it has a node.
-    let (at, attempt) = match slot.failed.as_deref().map(decide) {
-        Some(Decision::At(at, attempt)) => (at.max(ctx.now), attempt),
-        Some(Decision::Never) | None => (ctx.now, Attempt::default()),
+fn begin(plan: &mut Plan, ctx: &mut Context<'_>, budget: &mut Budget, outdated: &Outdated) {
+    let slot = (outdated.old.service, key_of(&outdated.old));
+    let retry = match outdated.failed.as_deref().map(decide) {
+        Some(Decision::At(at, attempt)) => Some((at, attempt)),
+        Some(Decision::Never) | None => None,
     };
-    put_beside(plan, ctx, service, old, Start::After(at), attempt, Reason::SpecChanged);
+    // A successor with the old template would only be replaced again.
+    slot::change(plan, ctx, budget, slot, Cause::Withdrawn(Reason::SpecChanged));
+    slot::change(plan, ctx, budget, slot, Cause::Outdated { urgency: outdated.urgency, retry });
 }
 
 #[cfg(test)]

@@ -21,9 +21,9 @@ use swarm_types::time::Timestamp;
 use crate::allocator::address::Releases;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::orchestrator::slot::{Slot, key_of};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::state::{Slot, key_of};
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
 

@@ -1,6 +1,6 @@
 //! Rules: whether a task may stay on its node, and whether it is replaced after it has ended.
 //!
-//! Reads:   one task, its node.
+//! Reads:   one task, its node, its service.
 //! Writes:  nothing.
 //! Never:   looks at other tasks.
 //! Start:   [`unfit`], [`decide`].
@@ -9,7 +9,8 @@ use std::fmt;
 use std::time::Duration;
 
 use swarm_types::node::{Availability, Node, NodeState};
-use swarm_types::task::policy::{RestartCondition, RestartPolicy};
+use swarm_types::service::{Service, UpdateState};
+use swarm_types::task::policy::{RestartCondition, RestartPolicy, UpdatePolicy};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task};
 use swarm_types::time::Timestamp;
@@ -107,6 +108,14 @@ pub(crate) fn has_closed_port(task: &Task) -> bool {
     task.spec.host_ports.iter().any(|port| port.is_restricted)
         && task.spec.restart.condition != RestartCondition::None
         && task.status.container.iter().flat_map(|container| &container.ports).any(|port| port.target == 0)
+}
+
+/// Returns the update policy that applies now: a rollback has its own.
+pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
+    match service.update_status.as_ref().map(|status| status.state) {
+        Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback_policy(),
+        _ => &service.spec.update,
+    }
 }
 
 /// Consequence of the end of a task.

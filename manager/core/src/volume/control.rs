@@ -18,7 +18,6 @@ use swarm_types::id::{NodeId, TaskId, VolumeId, from_digest};
 use swarm_types::meta::Annotations;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::{Owner, volumes, writes};
 use swarm_types::time::Timestamp;
 use swarm_types::valid;
@@ -28,6 +27,7 @@ use swarm_types::volume::{LOCAL, Purpose, Volume, VolumeCopy, VolumeMove, Volume
 use crate::control::{Denied, resolve};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::action::stop_for_data;
 use crate::store::{Draft, View};
 use crate::volume;
 use crate::volume::left::drop_lost;
@@ -206,11 +206,7 @@ pub fn use_copy(draft: &mut Draft, id: &VolumeId, choice: Choice) -> Result<(), 
         )));
     }
     // These tasks are on nodes that are down: if one returned, its data would differ from the chosen copy.
-    for task in users {
-        let mut task = Task::clone(&task);
-        task.desired_state = task.desired_state.max(TaskState::Shutdown);
-        draft.put_task(task);
-    }
+    users.iter().for_each(|task| stop_for_data(draft, task));
     let newest = volume.copies.values().map(|copy| copy.started_at).max().unwrap_or_default();
     match choice {
         Choice::Of(node) => {

@@ -23,8 +23,8 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::node::absence::has_left;
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::evict;
 use crate::store::{Event, Object, View};
-use crate::task::enforcer::leave;
 use crate::task::rules::Unfit;
 use crate::volume::control::undefined;
 use crate::volume::left::drop_lost;
@@ -102,7 +102,7 @@ fn look_at(plan: &mut Plan, ctx: &mut Context<'_>, task: &Arc<Task>) {
         let known = plan.volume_by_name(&wanted.name).cloned();
         let moves = known.as_ref().and_then(|volume| volume.moving);
         if moves.is_some_and(|moving| moving.stops_on(&task.node)) && task.is_wanted() && task.is_live() {
-            leave(plan, ctx, task, Unfit::VolumeMoves);
+            evict(plan, ctx, task, Unfit::VolumeMoves);
             return;
         }
         if task.slot != 0

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use swarm_types::id::{NodeId, ServiceId, VolumeId};
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::Service;
-use swarm_types::task::state::TaskState;
 use swarm_types::task::volume::{Owner, volumes};
 use swarm_types::time::Timestamp;
 use swarm_types::volume::{Volume, VolumeMove};
 
 use crate::scheduler::advice::about;
 use crate::scheduler::placement::{Outlook, Place};
+use crate::slot::action::stop_for_data;
 use crate::store::{Draft, View};
 use crate::volume::control::{services_with, users};
 use crate::volume::moving::{begin, destination};
@@ -146,11 +146,7 @@ fn after(before: &View, node: &Node, change: Change, now: Timestamp) -> Draft {
         Change::Removal => drop(draft.delete_node(&node.id)),
     }
     let tasks: Vec<_> = draft.tasks_on_node(&node.id).filter(|task| task.is_wanted()).cloned().collect();
-    for task in tasks {
-        let mut task = swarm_types::task::Task::clone(&task);
-        task.desired_state = TaskState::Shutdown;
-        draft.put_task(task);
-    }
+    tasks.iter().for_each(|task| stop_for_data(&mut draft, task));
     draft
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_manager_core::orchestrator::slot::{Slot, key_of};
+use swarm_manager_core::slot::state::{Slot, key_of};
 use swarm_manager_core::store::{SlotKey, View};
 use swarm_types::service::UpdateState;
 use swarm_types::task::Task;

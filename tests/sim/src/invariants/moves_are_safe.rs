@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_manager_core::orchestrator::slot::{Slot, key_of};
+use swarm_manager_core::slot::state::{Slot, key_of};
 use swarm_manager_core::store::{Event, Object, View};
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::service::{Mode, Service, UpdateState};

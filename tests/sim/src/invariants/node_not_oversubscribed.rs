@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use swarm_manager_core::slot::succession::takes_place;
 use swarm_manager_core::store::View;
-use swarm_manager_core::task::succession::takes_place;
 use swarm_types::id::NodeId;
 use swarm_types::task::Task;
 use swarm_types::task::resources::Resources;

@@ -1,8 +1,8 @@
 //! A slot that has done its work does not become outdated by a new version of a secret.
 
-use swarm_manager_core::orchestrator::dirty::is_dirty;
-use swarm_manager_core::orchestrator::slot::{Slot, key_of};
+use swarm_manager_core::slot::state::{Slot, key_of};
 use swarm_manager_core::store::View;
+use swarm_manager_core::task::dirty::is_dirty;
 use swarm_manager_core::task::rules::has_succeeded;
 use swarm_types::data::DataObject;
 

@@ -8,8 +8,8 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::orchestrator::slot::{Slot, key_of};
 use swarm_manager_core::scheduler::filter::fits_forever;
+use swarm_manager_core::slot::state::{Slot, key_of};
 use swarm_manager_core::store::View;
 use swarm_manager_core::task::rules::{has_succeeded, unfit};
 use swarm_types::task::Task;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_types::alert::AlertKind;
 use swarm_types::job::run::RunResult::{self, Failed, Replaced, Running, Succeeded, TimedOut};
+use swarm_types::job::run::Runs;
 use swarm_types::job::schedule::{JobSchedule, Overlap};
 use swarm_types::node::NodeState;
 use swarm_types::service::{Mode, ServiceSpec};

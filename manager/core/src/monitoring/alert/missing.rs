@@ -19,8 +19,8 @@ use super::rule::Condition;
 use super::service::{is_failure, is_recent};
 use crate::monitoring::slot::{self, Obstacle, Standing, classify};
 use crate::node::absence::{has_left, is_lost};
-use crate::orchestrator::mode::belongs_on;
-use crate::orchestrator::slot::{Slot, of_service, on_node};
+use crate::slot::mode::belongs_on;
+use crate::slot::state::{Slot, of_service, on_node};
 use crate::store::View;
 
 /// Time for which tasks are missing before that is an alert, and the same during an update without any running task.

@@ -14,12 +14,13 @@ use swarm_types::task::{Task, origin};
 use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
-use crate::monitoring::slot::{self, Obstacle, Standing, classify, has_ended, serves};
+use crate::monitoring::slot::{self, Obstacle, Standing, classify, serves};
 use crate::node::absence::{is_away, is_lost};
-use crate::orchestrator::dirty::is_current;
-use crate::orchestrator::slot::{Slot, of_service};
 use crate::service::update::is_held;
+use crate::slot::state::ended_by_itself;
+use crate::slot::state::{Slot, of_service};
 use crate::store::View;
+use crate::task::dirty::is_current;
 
 /// Number of tasks that may end in a slot before the change has failed. The cluster continues to replace them.
 const MOST_ATTEMPTS: u64 = 3;
@@ -125,7 +126,7 @@ fn unfinished(
     let task = standing.task;
     let tasks = || current.tasks.iter().map(Arc::as_ref);
     let ended: Vec<&Task> =
-        tasks().filter(|task| has_ended(task) && task.meta.version > since.version).collect();
+        tasks().filter(|task| ended_by_itself(task) && task.meta.version > since.version).collect();
     // A task history limit of 0 or 1 leaves no completed task, but the replacement still counts them.
     let without_history = || {
         let is_restart = task.origin.cause == origin::Cause::TaskEnded && task.meta.created_at > since.at;

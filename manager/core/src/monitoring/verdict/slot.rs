@@ -23,8 +23,8 @@ use crate::monitoring::slot::{
     Obstacle, Standing, State, classify, has_failed, is_any_stopping, runs, serves,
 };
 use crate::monitoring::why::{Query, task_name};
-use crate::orchestrator::mode::belongs_on;
-use crate::orchestrator::slot::{self, Slot};
+use crate::slot::mode::belongs_on;
+use crate::slot::state::{self as slot, Slot};
 use crate::store::View;
 
 /// Time for which a task may have no node. It is the same as for a rollout.

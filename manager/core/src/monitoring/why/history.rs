@@ -17,9 +17,9 @@ use swarm_types::task::{Task, TaskSpec};
 use super::{Action, Finding, Query, Remedy, Topic, counted, remedy, span, task_name};
 use crate::monitoring::slot::has_failed;
 use crate::monitoring::verdict::slot::is_failing;
-use crate::orchestrator::slot::Slot;
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::bytes;
+use crate::slot::state::Slot;
 use crate::store::View;
 
 /// Returns why a task was created in the place of another one; none if it is the first of its slot.

@@ -20,9 +20,9 @@ use super::{
     Action, Finding, MOST_SHOWN, Query, Remedy, Topic, counted, history, log_collector, remedy, waiting,
 };
 use crate::node::absence::has_left;
-use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::{bytes, cpus};
+use crate::slot::state::{Slot, key_of};
 use crate::store::View;
 use crate::volume::standby::switchover;
 

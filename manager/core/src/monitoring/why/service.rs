@@ -21,10 +21,10 @@ use super::{Finding, MOST_SHOWN, Query, Topic, counted, log_collector, remedy, t
 use crate::monitoring::rollout::{self, Since};
 use crate::monitoring::slot::runs;
 use crate::monitoring::verdict::Verdict;
-use crate::orchestrator::mode::belongs_on;
-use crate::orchestrator::slot::{Slot, key_of, on_node};
 use crate::scheduler::feasibility::no_room_for;
 use crate::service::rebalance;
+use crate::slot::mode::belongs_on;
+use crate::slot::state::{Slot, key_of, on_node};
 use crate::store::View;
 
 pub(super) fn findings(query: &Query<'_>, service: &Service, verdict: &Verdict) -> Vec<Finding> {

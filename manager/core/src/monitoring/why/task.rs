@@ -18,8 +18,8 @@ use super::{
     Action, Finding, Query, Remedy, Topic, counted, history, log_collector, remedy, span, task_name, waiting,
 };
 use crate::node::absence::is_away;
-use crate::orchestrator::slot::{Slot, key_of};
 use crate::scheduler::advice::minute;
+use crate::slot::state::{Slot, key_of};
 use crate::store::View;
 
 /// Remaining restart delay from which a shorter one is proposed.

@@ -21,10 +21,10 @@ use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
-use crate::orchestrator::new_task::set_desired;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::pre_deploy::control::refresh_data;
+use crate::slot::action::set_desired;
 use crate::store::{Key, View};
 
 fn subject(step: Step) -> &'static str {

@@ -14,10 +14,10 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::is_shared;
 
-use super::is_move;
 use crate::node::absence::is_lost;
-use crate::orchestrator::dirty::is_dirty;
+use crate::slot::state::is_move;
 use crate::store::View;
+use crate::task::dirty::is_dirty;
 use crate::task::rules::unfit;
 use crate::volume::anonymous;
 

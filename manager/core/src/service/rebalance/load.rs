@@ -10,23 +10,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_types::defaults::FAILURE_WINDOW;
-use swarm_types::id::{ServiceId, TaskId};
+use swarm_types::id::ServiceId;
 use swarm_types::service::Service;
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use crate::scheduler::filter::fits_forever;
 use crate::scheduler::node_info::{NodeInfo, NodeTable};
 use crate::scheduler::relocation::{Better, Relocation};
-use crate::store::{Event, Object, View};
+use crate::slot::state::{Handover, Slot, State, key_of};
+use crate::store::{Event, Object, SlotKey, View};
 
 /// The scheduler's totals, with what is needed to correct them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Load {
     table: NodeTable,
-    /// Tasks that may run beside the one that they relieve.
-    relievers: BTreeSet<TaskId>,
+    /// Slots in which two tasks may run.
+    handovers: BTreeSet<(ServiceId, SlotKey)>,
     /// Times at which failures cease to keep tasks away from a node.
     expiries: BTreeSet<Timestamp>,
 }
@@ -67,8 +69,8 @@ impl Load {
         self.table.put_task(task);
         if matches!(task.status.state, TaskState::Failed | TaskState::Rejected) {
             self.expiries.insert(task.status.applied_at.plus(FAILURE_WINDOW));
-        } else if !task.relieves.is_empty() && task.desired_state == TaskState::Running {
-            self.relievers.insert(task.id);
+        } else if task.origin.cause != Cause::EmptySlot && task.desired_state == TaskState::Running {
+            self.handovers.insert((task.service, key_of(task)));
         }
     }
 
@@ -84,10 +86,14 @@ impl Load {
         for (index, info) in infos.iter().enumerate() {
             info.services().for_each(|(id, count)| by_service.entry(id).or_default().push((index, *count)));
         }
-        let stays = |id: &TaskId| view.task(id).filter(|task| task.is_wanted() && task.is_live());
-        let relieved = |id: &TaskId| stays(&stays(id)?.relieves);
-        self.relievers.retain(|id| relieved(id).is_some());
-        for old in self.relievers.iter().filter_map(relieved) {
+        let leaving = |(service, key): &(ServiceId, SlotKey)| match Slot::read(view, service, *key).state() {
+            State::Handover(Handover { old, new, .. }) if new.desired_state == TaskState::Running => {
+                Some(old.clone())
+            }
+            _ => None,
+        };
+        self.handovers.retain(|slot| leaving(slot).is_some());
+        for old in self.handovers.iter().filter_map(leaving) {
             let nodes = by_service.get_mut(&old.service).into_iter().flatten();
             for (_, count) in nodes.filter(|(index, _)| infos[*index].id() == old.node) {
                 *count = count.saturating_sub(1);

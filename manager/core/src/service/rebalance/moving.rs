@@ -1,8 +1,8 @@
 //! Moving: the steps of one move, from the creation of its reliever to the end of the monitoring period.
 //!
 //! Reads:   the reliever, the task that it relieves, their nodes and service.
-//! Writes:  the desired state of both; Cluster.rebalancing.failures.
-//! Never:   touches a task that must leave its node: the enforcer does, and also stops a task whose reliever runs.
+//! Writes:  causes for its slot; Cluster.rebalancing.failures.
+//! Never:   touches a task that must leave its node.
 //! Start:   [`advance`].
 
 use std::time::Duration;
@@ -17,12 +17,13 @@ use swarm_types::time::Timestamp;
 
 use super::FAILURE_PAUSE;
 use super::eligibility::{obstacle, steady_from};
+use crate::context::Context;
 use crate::control_loop::Wake;
 use crate::node::absence::is_lost;
-use crate::orchestrator::new_task::set_desired;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::task::enforcer::handover::may_overlap;
+use crate::slot::state::{Handover, Slot, State, Why, ended_by_itself, key_of};
+use crate::slot::{self, Budget, Cause};
 use crate::task::rules::unfit;
 
 /// Longest time for which a task waits for its reliever, which may pull a large image and pass a slow health check.
@@ -38,7 +39,8 @@ pub(super) enum Stage {
 }
 
 /// Takes the next step of the move that has created this task.
-pub(super) fn advance(plan: &mut Plan, id: &TaskId, now: Timestamp) -> Stage {
+pub(super) fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &TaskId) -> Stage {
+    let now = ctx.now;
     let task = plan.task(id).filter(|task| task.desired_state < TaskState::Remove).cloned();
     let Some((service, task)) = task.and_then(|task| Some((plan.service(&task.service)?.clone(), task)))
     else {
@@ -46,7 +48,7 @@ pub(super) fn advance(plan: &mut Plan, id: &TaskId, now: Timestamp) -> Stage {
     };
     let (status, monitored_until) =
         (&task.status, task.status.running_since.plus(service.spec.update.watch()));
-    if matches!(status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete) {
+    if ended_by_itself(&task) {
         let is_early = status.running_since.is_zero() || status.applied_at <= monitored_until;
         // A request clears the failures before it.
         let is_new = plan.cluster().is_some_and(|c| task.meta.created_at >= c.rebalancing.requested_at);
@@ -64,14 +66,17 @@ pub(super) fn advance(plan: &mut Plan, id: &TaskId, now: Timestamp) -> Stage {
     }
     let may_stay =
         |old: &Task| !is_lost(old) && unfit(old, plan.node(&old.node).map(|node| &**node)).is_none();
-    match plan.task(&task.relieves).filter(|old| old.is_wanted() && old.is_live() && may_stay(old)).cloned() {
-        Some(old) => hand_over(plan, &service, &old, &task, now),
-        None => Stage::UnderWay(service.id, Wake::Never),
+    match Slot::read(plan, &service.id, key_of(&task)).state() {
+        State::Handover(Handover { old, why: Why::Rebalance, .. }) if may_stay(old) => {
+            hand_over(plan, ctx, &service, old, &task)
+        }
+        _ => Stage::UnderWay(service.id, Wake::Never),
     }
 }
 
-/// Stops the old task of a stop-first service once the new one is prepared, or gives the move up.
-fn hand_over(plan: &mut Plan, service: &Service, old: &Task, new: &Task, now: Timestamp) -> Stage {
+/// Lets the move go on, or gives it up.
+fn hand_over(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, old: &Task, new: &Task) -> Stage {
+    let (now, slot) = (ctx.now, (service.id, key_of(old)));
     let limit = new.meta.created_at.plus(LONGEST);
     let is_possible = obstacle(plan, service).is_none()
         && steady_from(plan, service, Some(new.id)).is_some()
@@ -84,17 +89,14 @@ fn hand_over(plan: &mut Plan, service: &Service, old: &Task, new: &Task, now: Ti
         (limit <= now).then_some("it did not start within 30 minutes")
     };
     if !is_possible || failure.is_some() {
-        set_desired(plan, new, TaskState::Remove, Reason::Rebalancing);
+        slot::change(plan, ctx, &mut Budget::default(), slot, Cause::Withdrawn(Reason::Rebalancing));
         // Otherwise the same obstacle keeps the next move from beginning.
         if let Some(why) = failure.filter(|_| is_possible) {
             record(plan, new, now, why);
         }
         return Stage::Over;
     }
-    let is_prepared = new.status.state == TaskState::Ready && new.desired_state == TaskState::Ready;
-    if is_prepared && !may_overlap(plan, old, new) {
-        set_desired(plan, old, TaskState::Shutdown, Reason::Rebalancing);
-    }
+    slot::change(plan, ctx, &mut Budget::default(), slot, Cause::Rebalance);
     Stage::UnderWay(service.id, Wake::At(limit))
 }
 

@@ -16,9 +16,10 @@ use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
+use super::FAILURE_PAUSE;
 use super::eligibility::{obstacle, steady_from};
 use super::load::Counts;
-use super::{FAILURE_PAUSE, is_move};
+use crate::slot::state::is_move;
 use crate::store::View;
 
 /// Time for which a node must have been ready before tasks move to it without a request.
@@ -27,7 +28,7 @@ const READY_FOR: Duration = Duration::from_secs(300);
 /// Result of a round.
 pub(super) enum Next {
     /// Relieve this task.
-    Move(Arc<Service>, Arc<Task>),
+    Move(Arc<Task>),
     /// A move may begin at this time.
     Wait(Timestamp),
     /// No task is to move, unless a move under way changes that.
@@ -71,7 +72,7 @@ pub(super) fn next(view: &View, cluster: &Cluster, counts: &Counts<'_>, busy: &B
         let node = counts.infos[to.node].node().filter(|_| !state.is_requested);
         let at = node.map_or(steady_at, |node| node.status.since.plus(READY_FOR).max(steady_at));
         if at <= now {
-            return Next::Move(Arc::clone(service), Arc::clone(task));
+            return Next::Move(Arc::clone(task));
         }
         is_spreading |= !to.is_for_totals;
         waits_until = waits_until.into_iter().chain([at]).min();

@@ -1,7 +1,7 @@
 //! Failure: the failure action of an update.
 //!
 //! Reads:   a service, the progress of its update.
-//! Writes:  Service.update_status, Release.trial; on rollback Service.spec; the desired state of tasks that were created beside others.
+//! Writes:  Service.update_status, Release.trial; on rollback Service.spec; the cause that withdraws new tasks.
 //! Never:   decides whether an update has failed.
 //! Start:   [`fail`].
 
@@ -9,23 +9,25 @@ use swarm_types::meta::REVISION_LABEL;
 use swarm_types::service::release::{Release, Trial};
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::FailureAction;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::status::{is_rollback, put_status};
 use super::{Next, Progress};
+use crate::context::Context;
 use crate::control::Denied;
 use crate::control::service::{begin_rollback, get};
 use crate::domain::access;
-use crate::orchestrator::new_task::set_desired;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::change::Rollback;
+use crate::slot::state::key_of;
+use crate::slot::{self, Budget, Cause};
 use crate::store::Draft;
 
 /// Pauses the update, or begins a rollback if that is requested and possible.
 pub(super) fn fail(
     plan: &mut Plan,
+    ctx: &mut Context<'_>,
     service: &Service,
     progress: &Progress,
     started_at: Timestamp,
@@ -48,13 +50,12 @@ pub(super) fn fail(
         }
     }
     // If an update has created a task beside another, the old one stays, because it is known to work.
-    for (old, new) in &progress.beside {
+    for old in &progress.beside {
         if plan.is_full() {
             return Next::More;
         }
-        if plan.task(&old.id).is_some_and(|old| old.is_wanted()) {
-            set_desired(plan, new, TaskState::Shutdown, Reason::UpdatePaused);
-        }
+        let slot = (service.id, key_of(old));
+        slot::change(plan, ctx, &mut Budget::default(), slot, Cause::Withdrawn(Reason::UpdatePaused));
     }
     let (state, word) = match is_rollback(service) {
         true => (UpdateState::RollbackPaused, "rollback"),

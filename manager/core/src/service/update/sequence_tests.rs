@@ -15,7 +15,7 @@ use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
 use crate::control::{self, Denied};
-use crate::orchestrator::slot::key_of;
+use crate::slot::state::key_of;
 use crate::store::{Draft, SlotKey, View};
 use crate::testbed::{Testbed, runs};
 

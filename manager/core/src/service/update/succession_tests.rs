@@ -13,7 +13,7 @@ use swarm_types::testing::{SpecBuilder, service};
 
 use super::*;
 use crate::monitoring::rollout;
-use crate::orchestrator::slot::{Slot, numbered};
+use crate::slot::state::{Slot, numbered};
 use crate::testbed::Testbed;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -5,11 +5,12 @@ use std::time::Duration;
 use swarm_types::network::endpoint::Port;
 use swarm_types::node::Availability;
 use swarm_types::service::{Mode, ServiceSpec};
+use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::testing::service;
 
 use super::*;
-use crate::orchestrator::slot::{Slot, numbered};
+use crate::slot::state::{Slot, numbered};
 use crate::testbed::Testbed;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -142,7 +143,7 @@ fn slots_that_are_about_to_be_given_up_are_not_filled_anew() {
     let next = stored.spec_version + 1;
     let service = Service { spec, spec_version: next, release_number: next, ..Service::clone(&stored) };
     let progress = Progress::read(&world.view(), &service, Timestamp(1), Timestamp(1));
-    assert_eq!((progress.outdated.len(), progress.done), (0, false));
+    assert_eq!((progress.outdated.len(), progress.is_done()), (0, false));
     world.service(once("b", 2));
     world.settle(MINUTE);
     assert_eq!(slots(&world, &id), ["1: b", "2: b"]);
@@ -154,7 +155,8 @@ fn an_update_is_not_done_while_slots_are_missing() {
     let id = world.service(service("web").replicas(1).build());
     world.settle(MINUTE);
     let mut service = Service::clone(world.view().service(&id).unwrap());
-    let is_done = |service: &Service| Progress::read(&world.view(), service, Timestamp(1), world.now).done;
+    let is_done =
+        |service: &Service| Progress::read(&world.view(), service, Timestamp(1), world.now).is_done();
     assert!(is_done(&service));
     service.spec.mode = Mode::Replicated { replicas: 2 };
     assert!(!is_done(&service));

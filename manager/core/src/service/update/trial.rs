@@ -9,7 +9,6 @@
 //! monitoring period after its health was confirmed, or has finished. The update loop then stores [`Trial::Passed`].
 
 use std::path::Path;
-use std::sync::Arc;
 
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::node::NodeState;
@@ -21,14 +20,15 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::directory::may_hold_data;
 
-use super::health::Monitor;
-use super::{Progress, policy};
+use super::Progress;
+use super::standing::{Reading, runs};
 use crate::node::absence::is_away;
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::{Slot, of_service};
+use crate::slot::proof::Monitor;
+use crate::slot::state::{Handover, Slot, State, of_service};
+use crate::slot::succession::starts_first;
 use crate::store::View;
-use crate::task::enforcer::handover::starts_first;
-use crate::task::rules::waits_for_period;
+use crate::task::dirty::is_dirty;
+use crate::task::rules::{policy, waits_for_period};
 
 /// True if the template is due for a trial, and that can save something: a later batch, an old task, or an automatic rollback.
 pub(crate) fn is_open(view: &View, service: &Service) -> bool {
@@ -41,11 +41,13 @@ pub(crate) fn is_open(view: &View, service: &Service) -> bool {
         service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
     let may_roll_back =
         is_updating && policy.failure_action == FailureAction::Rollback && service.proven_spec().is_some();
-    let has_old_task = |slot: Slot| {
-        let is_old = |task: &&Arc<Task>| is_dirty(view, task, service);
-        let new = slot.wanted().filter(|task| !is_old(task)).last();
-        let is_relieved = |old: &Task| new.is_some_and(|new| runs(new) && !may_stay(view, old, new));
-        slot.wanted().filter(is_old).any(|old| !is_relieved(old))
+    let is_old = |task: &Task| is_dirty(view, task, service);
+    let stays =
+        |old: &Task, new: &Task| is_old(old) && (is_old(new) || !runs(new) || may_stay(view, old, new));
+    let has_old_task = |slot: Slot| match slot.state() {
+        State::Starting(task) | State::Serving(task) | State::Ended(task) => is_old(task),
+        State::Handover(Handover { old, new, .. }) => stays(old, new) || stays(new, old),
+        State::Empty | State::Finished(_) => false,
     };
     may_roll_back || of_service(view, &service.id).any(has_old_task)
 }
@@ -62,10 +64,6 @@ pub fn phase(view: &View, service: &Service, now: Timestamp) -> Option<TrialPhas
 /// True if an old task continues beside its running successor until the trial has passed.
 pub(super) fn may_stay(view: &View, old: &Task, new: &Task) -> bool {
     runs(old) && !is_away(view, old) && starts_first(view, old) && !write_to_one_place(old, new)
-}
-
-fn runs(task: &Task) -> bool {
-    task.status.state == TaskState::Running
 }
 
 /// The nodes do not matter, because a volume or a directory may be on a file server.
@@ -101,16 +99,9 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Adds a slot. True if it belongs to the batch. `started` is the time at which the update began.
-    pub(super) fn add(
-        &mut self,
-        view: &View,
-        service: &Service,
-        slot: &Slot,
-        monitor: Monitor,
-        started: Timestamp,
-        now: Timestamp,
-    ) -> bool {
+    /// Adds a slot. True if it belongs to the batch.
+    pub(super) fn add(&mut self, reading: &Reading<'_>, slot: &Slot) -> bool {
+        let &Reading { view, service, monitor, started, now } = reading;
         let current = || slot.tasks.iter().filter(|task| !is_dirty(view, task, service));
         let passed_at = |task: &Task| proof(view, task, monitor, now);
         if current().filter_map(|task| passed_at(task)).any(|at| at >= started) {
@@ -120,8 +111,7 @@ impl Batch {
         let Some(new) = current().rfind(|task| task.is_wanted()) else { return false };
         let keeps_old = slot.wanted().any(|old| is_dirty(view, old, service) && may_stay(view, old, new));
         // The update tolerates this failure, or it is about to end.
-        let has_failed =
-            current().any(|task| task.meta.created_at >= started && monitor.fails_update(view, slot, task));
+        let has_failed = reading.failures(slot).next().is_some();
         let lacks_place = new.status.wait().is_some();
         // A repeated deploy needs a new result.
         let has_passed_before = passed_at(new).is_some();

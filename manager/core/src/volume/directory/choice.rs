@@ -13,12 +13,12 @@ use swarm_types::cluster::Cluster;
 use swarm_types::id::NodeId;
 use swarm_types::node::{Node, NodeState};
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::volume::directory::{Directory, Home, Origin, is_tracked, sources};
 
 use super::needs::Directories;
 use super::{home, stored};
 use crate::control::Denied;
+use crate::slot::action::stop_for_data;
 use crate::store::{Draft, View};
 use crate::volume::control::remedy_in_use;
 
@@ -103,7 +103,7 @@ fn stop_if_lost(draft: &mut Draft, path: &str, task: &Task) -> Result<(), Denied
             draft.node_name(&task.node)
         )));
     }
-    draft.put_task(Task { desired_state: task.desired_state.max(TaskState::Shutdown), ..task.clone() });
+    stop_for_data(draft, task);
     Ok(())
 }
 

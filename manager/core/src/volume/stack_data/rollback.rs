@@ -14,7 +14,6 @@ use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::service::pre_deploy::{Run, RunState, Step};
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::snapshot::DeploySnapshot;
 use swarm_types::volume::{Purpose, Volume};
@@ -23,9 +22,10 @@ use super::{failed, services_of, volumes_of};
 use crate::context::Context;
 use crate::control::Denied;
 use crate::control::apply::Applied;
-use crate::orchestrator::dirty::is_dirty;
+use crate::slot::action::stop_for_data;
 use crate::stack::{self, is_in};
 use crate::store::{Draft, View};
+use crate::task::dirty::is_dirty;
 use crate::volume;
 use crate::volume::backup::Restore;
 use crate::volume::snapshot::check_node;
@@ -161,7 +161,7 @@ fn stop_undone_tasks(draft: &mut Draft, stack: &str) {
             undone.extend(view.tasks_of_service(&step.service_id(&before.id)));
         }
         for task in undone.into_iter().filter(|task| task.is_wanted() && task.is_live()) {
-            draft.put_task(Task { desired_state: TaskState::Shutdown, ..Task::clone(task) });
+            stop_for_data(draft, task);
         }
     }
 }

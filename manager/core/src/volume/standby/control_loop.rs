@@ -23,8 +23,8 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
+use crate::slot::evict;
 use crate::store::{Event, Object, View};
-use crate::task::enforcer::leave;
 use crate::task::rules::Unfit;
 use crate::volume::control::users;
 use crate::volume::standby::group::{self, Group};
@@ -167,7 +167,7 @@ fn replace_tasks(plan: &mut Plan, ctx: &mut Context<'_>, volume: &Volume) -> boo
         if plan.is_full() {
             return false;
         }
-        leave(plan, ctx, &task, why);
+        evict(plan, ctx, &task, why);
     }
     true
 }
@@ -177,7 +177,7 @@ fn fail_back(plan: &mut Plan, ctx: &mut Context<'_>, group: &Group, node: NodeId
     for volume in &group.volumes {
         plan.put_volume(failback::returned_to(volume, node, ctx.now), Reason::Standby);
         for task in users(plan, name_of(volume)).iter().filter(|task| task.is_wanted()) {
-            leave(plan, ctx, task, Unfit::VolumeMoves);
+            evict(plan, ctx, task, Unfit::VolumeMoves);
         }
     }
 }

@@ -1,19 +1,33 @@
-//! Budget: how many replicas of a service may be down while tasks leave their nodes.
+//! Budget: how many replicas of a service may be down because their old task stopped before the new one ran.
 //!
 //! Reads:   a service, its tasks.
 //! Writes:  nothing.
 //! Never:   counts a replica for which no node has room: waiting would not bring it back.
-//! Start:   [`Budgets::allows`].
+//! Start:   [`Budget::take`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
+use swarm_types::time::Timestamp;
 
+use super::Pause;
+use super::turns::Turns;
 use crate::plan::Plan;
-use crate::service::update::policy;
 use crate::store::View;
-use crate::task::rules::waits_for_period;
+use crate::task::rules::{policy, waits_for_period};
+
+/// Longest time for which a task on a drained node waits for other replicas.
+const DRAIN_PATIENCE: Duration = Duration::from_secs(300);
+
+/// Who wants to stop a serving task before its successor runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claim {
+    Update,
+    Drain,
+    Move,
+}
 
 /// Slots of a service.
 #[derive(Debug, Clone, Copy)]
@@ -44,17 +58,44 @@ impl Replicas {
     }
 }
 
-/// The counts of one pass. Hundreds of tasks of a service may wait, and each count reads all of them.
+/// The counts of one plan. Hundreds of tasks of a service may wait, and each count reads all of them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Budgets {
+pub(crate) struct Budget {
     counted: BTreeMap<ServiceId, Replicas>,
     /// Size of the plan for which the counts hold.
     changes: usize,
+    pub(crate) turns: Turns,
 }
 
-impl Budgets {
+impl Budget {
+    /// Begins a plan.
+    pub(crate) fn begin(&mut self) {
+        self.counted.clear();
+        self.turns.begin();
+    }
+
+    /// Allows `old` to stop for `new`.
+    ///
+    /// # Errors
+    /// Returns what the slot has to wait for.
+    pub(super) fn take(
+        &mut self,
+        plan: &Plan,
+        claim: Claim,
+        old: &Task,
+        new: &Task,
+        now: Timestamp,
+    ) -> Result<(), Pause> {
+        let limit = new.status.applied_at.plus(DRAIN_PATIENCE);
+        match claim {
+            Claim::Update => self.turns.take(plan, new, now).map_err(Pause::Until),
+            Claim::Drain if limit > now && !self.allows(plan, old) => Err(Pause::Budget(Some(limit))),
+            Claim::Drain | Claim::Move => Ok(()),
+        }
+    }
+
     /// True if the task may stop now: half of the replicas stay, or all but the parallelism of an update.
-    pub(super) fn allows(&mut self, plan: &Plan, task: &Task) -> bool {
+    fn allows(&mut self, plan: &Plan, task: &Task) -> bool {
         let parallelism = plan.service(&task.service).map_or(0, |service| policy(service).parallelism);
         if parallelism == 0 || task.spec.job || !task.is_up() {
             return true;
@@ -71,14 +112,10 @@ impl Budgets {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use swarm_types::node::Availability;
     use swarm_types::service::{Mode, ServiceSpec};
-    use swarm_types::testing;
-    use swarm_types::time::Timestamp;
-
     use swarm_types::task::state::TaskState;
+    use swarm_types::testing;
 
     use super::*;
     use crate::testbed::Testbed;

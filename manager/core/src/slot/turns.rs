@@ -40,7 +40,7 @@ struct Work {
 
 /// Turns of the nodes.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Turns {
+pub(crate) struct Turns {
     /// Nodes that the present plan has read.
     current: BTreeMap<NodeId, Work>,
     waiting: BTreeMap<NodeId, BTreeSet<ServiceId>>,
@@ -53,7 +53,7 @@ impl Turns {
     }
 
     /// Returns the services that wait for a node on which a task has changed.
-    pub(super) fn woken(&mut self, node: &NodeId) -> BTreeSet<ServiceId> {
+    pub(crate) fn woken(&mut self, node: &NodeId) -> BTreeSet<ServiceId> {
         self.waiting.remove(node).unwrap_or_default()
     }
 

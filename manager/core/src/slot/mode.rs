@@ -14,10 +14,10 @@ use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::slot::{Slot, numbered};
+use super::state::{Slot, numbered};
 use crate::node::absence::is_lost;
 use crate::scheduler::filter;
-use crate::service::update::health::{Monitor, is_broken};
+use crate::slot::proof::{Monitor, is_broken};
 use crate::store::View;
 
 /// Returns the slot numbers from 1 on that are not active, lowest first.
@@ -70,7 +70,7 @@ pub fn surplus(
     first
 }
 
-/// True if a task of a global service may start on the node. An existing one may stay longer: see the enforcer.
+/// True if a task of a global service may start on the node. An existing one may stay longer: see `departure.rs`.
 pub fn belongs_on(service: &Service, node: &Node) -> bool {
     node.takes(&service.spec.task.container) && filter::fits_forever(&service.spec.task, node)
 }

@@ -1,16 +1,9 @@
-//! Orchestrator: creates and removes tasks until each service has the right ones, in all modes.
+//! Scaling: which slots a service should have, in all modes.
 //!
 //! Reads:   services, tasks, nodes.
-//! Writes:  new tasks in slots that should be filled and are not; desired REMOVE of tasks in slots that should not
-//!          exist.
+//! Writes:  the causes [`Cause::Added`] and [`Cause::Removed`].
 //! Never:   handles the end of a task, carries out updates, or chooses nodes (except for global tasks).
-//! Start:   [`Orchestrator::plan`].
-
-pub mod dirty;
-mod job;
-pub mod mode;
-pub mod new_task;
-pub mod slot;
+//! Start:   [`Scaling::plan`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,20 +14,20 @@ use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
 
+use super::state::{Slot, key_of, numbered, on_node};
+use super::{Budget, Cause, mode};
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
+use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::release::Purpose;
 use crate::store::{Event, Object};
 use crate::store::{SlotKey, View};
-use new_task::{Start, create, set_desired};
-use slot::{Slot, key_of, numbered, on_node};
 
-/// The control loop. Keeps the active slots, so that a service of a million tasks is not walked for each event, and the
+/// Keeps the active slots, so that a service of a million tasks is not walked for each event, and the
 /// objects to check next.
 #[derive(Debug, Clone, Default)]
-pub struct Orchestrator {
+pub struct Scaling {
     /// Active numbered slots of every replicated service; no entry means none.
     active: BTreeMap<ServiceId, BTreeSet<u64>>,
     globals: BTreeSet<ServiceId>,
@@ -51,7 +44,7 @@ struct Growth {
     unfinished: BTreeSet<ServiceId>,
 }
 
-impl ControlLoop for Orchestrator {
+impl ControlLoop for Scaling {
     fn restore(view: &View) -> Self {
         let mut this = Self::default();
         for service in view.services() {
@@ -87,7 +80,7 @@ impl ControlLoop for Orchestrator {
     }
 }
 
-impl Orchestrator {
+impl Scaling {
     fn plan_dirty(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, growth: &mut Growth) -> Wake {
         while let Some((service, key)) = self.dirty_slots.pop_first() {
             self.read_slot(plan, &service, key);
@@ -101,13 +94,13 @@ impl Orchestrator {
             let done = match plan.service(&id).cloned() {
                 None if Step::of(&id).is_some() => true,
                 Some(service) if service.is_unreleased() => true,
-                None => self.remove_all(plan, &id),
-                // `job_run` creates its tasks.
+                None => self.remove_all(plan, ctx, id),
+                // Its runs create its tasks.
                 Some(service) if service.is_scheduled() => true,
                 Some(service) => match service.spec.mode {
                     Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas, growth),
                     Mode::ReplicatedJob { completions, concurrent } => {
-                        job::replicate(plan, ctx, &service, completions, concurrent)
+                        job::task::replicate(plan, ctx, &service, completions, concurrent)
                     }
                     Mode::Global | Mode::GlobalJob => self.sweep(plan, &service),
                 },
@@ -196,7 +189,7 @@ impl Orchestrator {
             // No more than the plan can hold: the next pass creates the others.
             let free: Vec<u64> = mode::lowest_free(active).take(wanted.min(plan.room())).collect();
             for &number in &free {
-                create(plan, ctx, service, numbered(number), Purpose::Fill, Start::Now, Reason::ScaledUp);
+                change(plan, ctx, service.id, numbered(number), Cause::Added);
                 active.insert(number);
             }
             growth.allowed -= free.len();
@@ -212,7 +205,7 @@ impl Orchestrator {
                 if plan.is_full() {
                     break;
                 }
-                remove_slot(plan, &service.id, numbered(number));
+                change(plan, ctx, service.id, numbered(number), Cause::Removed(Reason::ScaledDown));
                 active.remove(&number);
                 left -= 1;
             }
@@ -227,20 +220,24 @@ impl Orchestrator {
         true
     }
 
-    fn remove_all(&mut self, plan: &mut Plan, service: &ServiceId) -> bool {
-        self.globals.remove(service);
-        let room = plan.room();
-        let unwanted = |t: &&Arc<Task>| t.desired_state < TaskState::Remove;
-        let tasks: Vec<_> = plan.tasks_of_service(service).filter(unwanted).take(room + 1).cloned().collect();
-        for task in tasks.iter().take(room) {
-            set_desired(plan, task, TaskState::Remove, Reason::ServiceRemoved);
+    fn remove_all(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, service: ServiceId) -> bool {
+        self.globals.remove(&service);
+        let kept = plan.tasks_of_service(&service).filter(|task| task.desired_state < TaskState::Remove);
+        let keys = BTreeSet::from_iter(kept.take(plan.room() + 1).map(|task| key_of(task)));
+        for key in keys {
+            if plan.is_full() {
+                return false;
+            }
+            change(plan, ctx, service, key, Cause::Removed(Reason::ServiceRemoved));
         }
-        if tasks.len() > room {
-            return false;
-        }
-        self.active.remove(service);
-        true
+        self.active.remove(&service);
+        // More tasks than were read may be left.
+        !plan.is_full()
     }
+}
+
+fn change(plan: &mut Plan, ctx: &mut Context<'_>, service: ServiceId, key: SlotKey, cause: Cause) {
+    super::change(plan, ctx, &mut Budget::default(), (service, key), cause);
 }
 
 /// True if a change of a task cannot affect its slot or service, as with most events.
@@ -250,31 +247,16 @@ fn same_for_us(old: &Task, new: &Task) -> bool {
         && old.node == new.node
 }
 
-/// Removes a slot: its tasks stop, and do not count for a later slot of the same number.
-fn remove_slot(plan: &mut Plan, service: &ServiceId, key: SlotKey) {
-    for task in Slot::read(plan, service, key).tasks {
-        set_desired(plan, &task, TaskState::Remove, Reason::ScaledDown);
-    }
-}
-
-/// Fills the slot of a global service on one node if the node exists, takes tasks and fits. The enforcer stops tasks
-/// that must leave a node; here only the history of removed nodes is deleted.
+/// Adds the slot of a global service on a node that takes tasks and fits, and removes that on a removed node.
 fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, key: SlotKey) {
     match service.spec.mode {
         Mode::Global => {}
-        Mode::GlobalJob => return job::fill_node(plan, ctx, service, key),
+        Mode::GlobalJob => return job::task::fill_node(plan, ctx, service, key),
         Mode::Replicated { .. } | Mode::ReplicatedJob { .. } => return,
     }
-    let slot = Slot::read(plan, &service.id, key);
-    let Some(node) = plan.node(&key.node).cloned() else {
-        for task in slot.tasks {
-            set_desired(plan, &task, TaskState::Remove, Reason::NodeGone);
-        }
-        return;
-    };
-    if !slot.is_active() && mode::belongs_on(service, &node) {
-        // A task that had to leave while the node was absent or drained may still be running.
-        let start = if slot.tasks.iter().any(|t| t.is_live()) { Start::After(ctx.now) } else { Start::Now };
-        create(plan, ctx, service, key, Purpose::Fill, start, Reason::NodeFits);
+    match plan.node(&key.node) {
+        None => change(plan, ctx, service.id, key, Cause::Removed(Reason::NodeGone)),
+        Some(node) if mode::belongs_on(service, node) => change(plan, ctx, service.id, key, Cause::Added),
+        Some(_) => {}
     }
 }

@@ -1,28 +1,30 @@
-//! New task: creates tasks, and replacements of others.
+//! Action: carries out the next action of a slot.
 //!
-//! Reads:   the service, the task that is replaced.
-//! Writes:  new tasks; the desired state of those that they replace.
-//! Never:   decides whether a task is due; chooses a node or a template.
-//! Start:   [`create`], [`replace`].
+//! Reads:   a slot, its service.
+//! Writes:  new tasks; the desired state of tasks.
+//! Never:   decides whether an action is due; chooses a node or a template.
+//! Start:   [`change`].
 
 use std::sync::Arc;
 
-use swarm_types::id::{NodeId, TaskId};
+use swarm_types::id::{NodeId, ServiceId, TaskId};
 use swarm_types::service::Service;
-use swarm_types::task::origin::Cause;
+use swarm_types::task::origin;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Attempt, Task, TaskStatus};
+use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
-use super::dirty::is_dirty;
-use super::slot::{Slot, key_of};
+use super::next::{Action, Pause, Situation, Succession, next};
+use super::state::{Slot, key_of};
+use super::{Budget, Cause, awaited};
 use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::release::{self, Purpose};
-use crate::store::{SlotKey, View};
-use crate::task::awaited;
+use crate::store::{Draft, SlotKey, View};
+use crate::task::dirty::is_dirty;
+use crate::task::rules::Unfit;
 use crate::volume::pinned;
 
 /// Largest number of ids that are generated to find one that sorts after another.
@@ -30,7 +32,7 @@ const LATER_IDS: usize = 1000;
 
 /// Earliest start of a new task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     /// Once it has a node.
     Now,
     /// After this time, and after the replaced task has stopped. Until then the new task gets its node and its image
@@ -38,8 +40,79 @@ pub enum Start {
     After(Timestamp),
 }
 
+/// Takes the next action of a slot for a cause. Returns what the slot waits for, or none if it has changed.
+pub(crate) fn change(
+    plan: &mut Plan,
+    ctx: &mut Context<'_>,
+    budget: &mut Budget,
+    (service, key): (ServiceId, SlotKey),
+    cause: Cause,
+) -> Option<Pause> {
+    let slot = Slot::read(plan, &service, key);
+    apply(plan, ctx, budget, (service, key), &slot, cause)
+}
+
+/// Does the same as [`change`] with a slot that has just been read.
+pub(super) fn apply(
+    plan: &mut Plan,
+    ctx: &mut Context<'_>,
+    budget: &mut Budget,
+    (service, key): (ServiceId, SlotKey),
+    slot: &Slot,
+    cause: Cause,
+) -> Option<Pause> {
+    let service = plan.service(&service).cloned();
+    let here = Situation { view: plan, service: service.as_deref(), key, slot, now: ctx.now };
+    let before = plan.len();
+    match (next(&here, cause), service.as_deref()) {
+        (Action::Wait(pause), _) => return Some(pause),
+        (Action::Start(task), _) => set_desired(plan, &task, TaskState::Running, Reason::DelayOver),
+        (Action::Finish(task, reason), Some(service)) => finish(plan, service, &task, reason),
+        (Action::Stop(task, reason) | Action::Finish(task, reason), _) => {
+            set_desired(plan, &task, TaskState::Shutdown, reason);
+        }
+        (Action::Dismiss(task, reason), _) => set_desired(plan, &task, TaskState::Remove, reason),
+        (Action::Clear(reason), _) => {
+            slot.tasks.iter().for_each(|task| set_desired(plan, task, TaskState::Remove, reason));
+        }
+        (Action::MakeWay { old, new, reason, claim }, _) => {
+            match budget.take(plan, claim, &old, &new, ctx.now) {
+                Ok(()) => set_desired(plan, &old, TaskState::Shutdown, reason),
+                Err(pause) => return Some(pause),
+            }
+        }
+        (Action::FreeAddress { old, new }, _) => {
+            set_desired(plan, &old, TaskState::Shutdown, Reason::AddressNeeded);
+            // The update waits for this task, as for any task for which another was stopped first.
+            plan.put_task(Task { start_after: ctx.now, ..Task::clone(&new) }, Reason::AddressNeeded);
+        }
+        (Action::Fill(start, reason), Some(service)) => {
+            create(plan, ctx, service, key, Purpose::Fill, start, reason)
+        }
+        (Action::Replace(succession), Some(service)) => replace(plan, ctx, service, &succession),
+        (Action::Relieve(succession), Some(service)) => {
+            let task = successor(plan, ctx, service, &succession);
+            plan.put_task(Task { relieves: succession.old.id, ..task }, succession.reason);
+        }
+        (action @ (Action::Fill(..) | Action::Replace(_) | Action::Relieve(_)), None) => {
+            unreachable!("{action:?} without a service")
+        }
+    }
+    (plan.len() == before).then_some(Pause::Rest)
+}
+
+/// Stops a task that must leave its node now, and replaces it if its slot allows that.
+pub(crate) fn evict(plan: &mut Plan, ctx: &mut Context<'_>, task: &Task, why: Unfit) {
+    change(plan, ctx, &mut Budget::default(), (task.service, key_of(task)), Cause::Evicted(task.id, why));
+}
+
+/// Stops a task in the transaction of a command that replaces its data. The loop fills its slot again.
+pub(crate) fn stop_for_data(draft: &mut Draft, task: &Task) {
+    draft.put_task(Task { desired_state: task.desired_state.max(TaskState::Shutdown), ..task.clone() });
+}
+
 /// Creates a task for an empty slot.
-pub(super) fn create(
+pub(crate) fn create(
     plan: &mut Plan,
     ctx: &mut Context<'_>,
     service: &Service,
@@ -47,12 +120,10 @@ pub(super) fn create(
     purpose: Purpose<'_>,
     start: Start,
     why: Reason,
-) -> TaskId {
+) {
     let mut task = new_task(plan, service, key, purpose, start, ctx);
     task.origin.cause = cause(why);
-    let id = task.id;
     plan.put_task(task, why);
-    id
 }
 
 /// Creates the first task of a slot in the run for `due`, with the template of an `earlier` task of that run.
@@ -71,45 +142,21 @@ pub(crate) fn create_in_run(
     plan.put_task(task, Reason::RunBegun);
 }
 
-/// Stops `old` and creates its replacement in the same slot.
-pub fn replace(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    service: &Service,
-    old: &Task,
-    start: Start,
-    attempt: Attempt,
-    why: Reason,
-) {
-    let mut task = replacement(plan, service, old, start, why, ctx);
-    (task.attempt, task.origin.cause) = (attempt, cause(why));
-    // If `old` was a reliever, the new task takes over that role. Whether it may run together with the relieved task is
-    // decided when it could start.
+fn replace(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, succession: &Succession) {
+    let Succession { old, reason, .. } = succession;
+    let mut task = successor(plan, ctx, service, succession);
+    // The replacement of a successor continues its handover, which decides whether it may run beside the old task.
     if plan.task(&old.relieves).is_some_and(|other| other.is_wanted() && other.is_live()) {
         task.relieves = old.relieves;
         (task.desired_state, task.start_after) = (TaskState::Ready, task.start_after.max(ctx.now));
     }
-    set_desired(plan, old, TaskState::Shutdown, why);
-    plan.put_task(task, why);
-}
-
-/// Creates a reliever in the slot of `old`, which continues until the new task runs.
-pub fn put_beside(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    service: &Service,
-    old: &Task,
-    start: Start,
-    attempt: Attempt,
-    why: Reason,
-) {
-    let mut task = replacement(plan, service, old, start, why, ctx);
-    task.origin.cause = cause(why);
-    plan.put_task(Task { relieves: old.id, attempt, ..task }, why);
+    set_desired(plan, old, TaskState::Shutdown, *reason);
+    plan.put_task(task, *reason);
 }
 
 /// Returns the stored form of the reason for which a task is created.
-fn cause(why: Reason) -> Cause {
+fn cause(why: Reason) -> origin::Cause {
+    use origin::Cause;
     match why {
         Reason::ScaledUp | Reason::NodeFits | Reason::RunBegun => Cause::EmptySlot,
         Reason::TaskEnded => Cause::TaskEnded,
@@ -125,17 +172,12 @@ fn cause(why: Reason) -> Cause {
     }
 }
 
-/// Returns a new task for the slot of `old`.
-fn replacement(
-    view: &View,
-    service: &Service,
-    old: &Task,
-    start: Start,
-    why: Reason,
-    ctx: &mut Context<'_>,
-) -> Task {
+/// Returns the new task of a succession.
+fn successor(view: &View, ctx: &mut Context<'_>, service: &Service, succession: &Succession) -> Task {
+    let &Succession { ref old, start, attempt, reason: why } = succession;
     let purpose = if why == Reason::SpecChanged { Purpose::Rollout } else { Purpose::Replace(old) };
     let mut task = new_task(view, service, key_of(old), purpose, start, ctx);
+    (task.attempt, task.origin.cause) = (attempt, cause(why));
     task.awaited = awaited::by_successor(view, service, old, why);
     if task.spec_version != service.spec_version {
         task.service_annotations = old.service_annotations.clone();
@@ -147,7 +189,7 @@ fn replacement(
 }
 
 /// Raises the desired state of a task; never lowers it.
-pub fn set_desired(plan: &mut Plan, task: &Task, desired: TaskState, why: Reason) {
+pub(crate) fn set_desired(plan: &mut Plan, task: &Task, desired: TaskState, why: Reason) {
     if task.desired_state >= desired {
         return;
     }
@@ -160,7 +202,7 @@ pub fn set_desired(plan: &mut Plan, task: &Task, desired: TaskState, why: Reason
 ///
 /// Removes the relievers from a reverted update that it has outlived, if they would count as the last task of the slot: the
 /// slot would seem outdated, and an update would run its template a second time.
-pub(crate) fn stop_last(plan: &mut Plan, service: &Service, task: &Task, why: Reason) {
+fn finish(plan: &mut Plan, service: &Service, task: &Task, why: Reason) {
     set_desired(plan, task, TaskState::Shutdown, why);
     while let Some(last) = Slot::read(plan, &service.id, key_of(task)).newest()
         && last.relieves == task.id
@@ -210,7 +252,7 @@ fn new_task(
 }
 
 /// Returns an id that sorts after all tasks of the slot that were created in the same millisecond, such as a task that
-/// the next plan replaces: only their ids show the order ([`super::slot::Slot::of`]). Few slots have such tasks.
+/// the next plan replaces: only their ids show the order ([`Slot::of`]). Few slots have such tasks.
 fn later_id(view: &View, service: &Service, key: SlotKey, ctx: &mut Context<'_>) -> TaskId {
     let as_old = view.tasks_of_slot(&service.id, key).filter(|task| task.meta.created_at >= ctx.now);
     let last = as_old.map(|task| task.id).max();

@@ -10,10 +10,10 @@ use swarm_types::task::Task;
 use swarm_types::task::listening::AwaitedPorts;
 use swarm_types::task::policy::{FailureAction, UpdateOrder};
 
-use crate::orchestrator::slot::key_of;
 use crate::reason::Reason;
-use crate::service::update::policy;
+use crate::slot::state::key_of;
 use crate::store::View;
+use crate::task::rules::policy;
 
 /// Returns the ports for a task that replaces `old` for this reason.
 pub(crate) fn by_successor(

@@ -1,19 +1,102 @@
-//! Slot: the current and former tasks in one slot of a service, and the state of the slot.
+//! State: the tasks of one slot, and the one place that says what they amount to.
 //!
 //! Reads:   the tasks of one slot.
 //! Writes:  nothing.
-//! Never:   decides what to do with a slot.
-//! Start:   [`Slot::read`].
+//! Never:   decides what to do with a slot; reads the time.
+//! Start:   [`State`], [`Slot::state`].
 
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
 use swarm_types::task::policy::RestartCondition;
+use swarm_types::task::reason::Wait;
 use swarm_types::task::state::TaskState;
 
 use crate::store::{SlotKey, View};
-use crate::task::rules::{Decision, decide};
+use crate::task::rules::{Decision, decide, has_succeeded};
+
+/// State of a slot. It follows from the wanted tasks, of which there are at most two.
+#[derive(Debug, Clone, Copy)]
+pub enum State<'a> {
+    /// No task is wanted, and the slot gets one if it is still needed.
+    Empty,
+    /// The task waits for a node, for its delay or for its predecessor to stop, or is being started.
+    Starting(&'a Arc<Task>),
+    /// The task runs, or did when its node went down.
+    Serving(&'a Arc<Task>),
+    /// The task has ended, and the restart policy has yet to answer.
+    Ended(&'a Arc<Task>),
+    /// The task has ended and is not replaced. It fills the slot until the template changes.
+    Finished(&'a Arc<Task>),
+    /// A task has a successor beside it.
+    Handover(Handover<'a>),
+}
+
+/// Two tasks in one slot: the old one has run, and continues until the new one can take over.
+#[derive(Debug, Clone, Copy)]
+pub struct Handover<'a> {
+    /// The task that holds the slot.
+    pub old: &'a Arc<Task>,
+    /// Its successor.
+    pub new: &'a Arc<Task>,
+    /// What has begun the handover.
+    pub why: Why,
+    /// How far it has come.
+    pub stage: Stage,
+}
+
+/// What has begun a handover. Only the same may end it, unless a task must leave its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Why {
+    /// The new task has another template.
+    Update,
+    /// The node of the old task was drained or lost.
+    Departure,
+    /// The rebalancer moves the replica.
+    Rebalance,
+}
+
+/// How far a handover has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// The new task gets no node, perhaps never.
+    Waits(Wait),
+    /// The new task is being placed, prepared or started.
+    Comes,
+    /// The new task has its image and its container, and may not start yet.
+    Prepared,
+    /// Both tasks run.
+    Runs,
+    /// Only the new task has ended.
+    NewEnded,
+    /// Only the old task has ended.
+    OldEnded,
+    /// Both have ended, as after a power failure of their node.
+    BothEnded,
+}
+
+impl<'a> Handover<'a> {
+    fn of(first: &'a Arc<Task>, last: &'a Arc<Task>) -> Handover<'a> {
+        // The age of two tasks from the same millisecond does not show their order.
+        let (old, new) = if first.relieves == last.id { (last, first) } else { (first, last) };
+        let why = match new.relieves == old.id {
+            true if is_move(new) => Why::Rebalance,
+            true if continues(new, old) => Why::Departure,
+            true | false => Why::Update,
+        };
+        let stage = match (old.is_live(), new.is_live(), new.status.state) {
+            (false, false, _) => Stage::BothEnded,
+            (false, true, _) => Stage::OldEnded,
+            (true, false, _) => Stage::NewEnded,
+            (true, true, TaskState::Running) => Stage::Runs,
+            (true, true, TaskState::Ready) if new.desired_state == TaskState::Ready => Stage::Prepared,
+            (true, true, _) => new.status.wait().map_or(Stage::Comes, Stage::Waits),
+        };
+        Handover { old, new, why, stage }
+    }
+}
 
 /// The tasks of one slot, oldest first.
 #[derive(Debug, Clone, Default)]
@@ -66,6 +149,28 @@ impl Slot {
         Slot { tasks }
     }
 
+    /// Returns the state of the slot.
+    pub fn state(&self) -> State<'_> {
+        let mut wanted = self.wanted();
+        match (wanted.next(), wanted.last()) {
+            (None, _) => self.spent().map_or(State::Empty, State::Finished),
+            (Some(task), None) if !task.is_live() => State::Ended(task),
+            (Some(task), None) if task.status.state == TaskState::Running => State::Serving(task),
+            (Some(task), None) => State::Starting(task),
+            (Some(first), Some(last)) => State::Handover(Handover::of(first, last)),
+        }
+    }
+
+    /// Returns the tasks that were created beside this one, oldest first.
+    pub(super) fn successors(&self, task: &Task) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
+        self.tasks.iter().filter(|other| other.relieves == task.id)
+    }
+
+    /// True if the task is still wanted, although a successor has done the work of the slot.
+    pub(crate) fn is_outlived(&self, task: &Task) -> bool {
+        task.is_wanted() && self.successors(task).any(|new| is_done(new))
+    }
+
     /// Returns the tasks that are meant to run, now or later.
     pub fn wanted(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.iter().filter(|t| t.is_wanted())
@@ -95,8 +200,25 @@ impl Slot {
 
     /// True if the slot is filled, so that no task has to be created.
     pub fn is_active(&self) -> bool {
-        self.wanted().next().is_some() || self.spent().is_some()
+        !matches!(self.state(), State::Empty)
     }
+}
+
+/// True if a successor has the release of the task, and not that of an update. Their constraints may differ, and so may
+/// the directories that their nodes create.
+pub(super) fn continues(successor: &Task, task: &Task) -> bool {
+    successor.template().matches(task.template())
+        || successor.origin.cause != Cause::SpecChanged && successor.spec.runs_as(&task.spec)
+}
+
+/// True if the rebalancer has created the task.
+pub(crate) fn is_move(task: &Task) -> bool {
+    task.origin.cause == Cause::Rebalanced
+}
+
+/// True if the task has succeeded and stays in its slot. The reaper deletes a dismissed one, so the slot needs another.
+pub(crate) fn is_done(task: &Task) -> bool {
+    has_succeeded(task) && task.desired_state < TaskState::Remove
 }
 
 fn is_spent(task: &Task) -> bool {
@@ -109,7 +231,8 @@ fn is_spent(task: &Task) -> bool {
     if ended_by_itself(task) { decide(task) == Decision::Never } else { once_only }
 }
 
-fn ended_by_itself(task: &Task) -> bool {
+/// True if the task has ended without a request to stop.
+pub(crate) fn ended_by_itself(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected)
 }
 

@@ -1,14 +1,16 @@
-//! Health: what the tasks of a slot have shown about their templates, across updates.
+//! Proof: what the tasks of a slot have shown about their templates, across updates.
 //!
 //! Reads:   a service, its tasks.
 //! Writes:  nothing.
 //! Never:   decides the next step.
 //! Start:   [`Monitor`], [`is_broken`], [`works`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_types::node::NodeState;
+use swarm_types::id::NodeId;
+use swarm_types::node::{Node, NodeState};
 use swarm_types::service::Service;
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
@@ -17,21 +19,24 @@ use swarm_types::task::reason::Wait;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::{policy, trial};
 use crate::node::absence::is_lost;
-use crate::orchestrator::dirty::is_dirty;
-use crate::orchestrator::slot::{Slot, of_service};
+use crate::scheduler::filter;
 use crate::service::dependency;
+use crate::service::update::trial;
+use crate::slot::state::{Slot, ended_by_itself, of_service};
 use crate::store::View;
-use crate::task::restart::may_fit_elsewhere;
-use crate::task::rules::{has_succeeded, waits_for_period};
+use crate::task::dirty::is_dirty;
+use crate::task::rules::{has_succeeded, policy, waits_for_period};
+
+/// Most nodes that are tried without a delay when the bind-mounted folder of a task is missing.
+const MOST_TRIED: usize = 10;
 
 /// The period in which a failure of a task counts against its template.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Monitor {
-    pub(super) period: Duration,
+    pub(crate) period: Duration,
     /// True during a [trial]: the period begins when the health of the task is confirmed, not when it runs.
-    pub(super) is_trial: bool,
+    pub(crate) is_trial: bool,
 }
 
 impl Monitor {
@@ -54,31 +59,47 @@ impl Monitor {
 
     /// True if the task ended by itself, or became unhealthy, before the end of the period, and has not done its work. A task that
     /// was requested to stop, or whose node was lost, does not count against its template.
-    pub(super) fn has_failed(self, task: &Task) -> bool {
-        let by_itself =
-            matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
+    pub(crate) fn has_failed(self, task: &Task) -> bool {
         let has_run = task.status.state == TaskState::Complete && task.spec.restart.is_periodic();
         let broke_at = unhealthy_since(task).unwrap_or(task.status.applied_at);
-        by_itself && !has_run && !has_succeeded(task) && self.ends_at(task).is_none_or(|end| broke_at <= end)
+        ended_by_itself(task)
+            && !has_run
+            && !has_succeeded(task)
+            && self.ends_at(task).is_none_or(|end| broke_at <= end)
     }
 
     /// True if the task has failed, and not only because its node lacks a directory that another one may have.
-    pub(super) fn fails_update(self, view: &View, slot: &Slot, task: &Task) -> bool {
+    pub(crate) fn fails_update(self, view: &View, slot: &Slot, task: &Task) -> bool {
         self.has_failed(task) && !may_fit_elsewhere(view, slot, task)
     }
 
     /// True if the task became unhealthy before the end of the period. It has failed once its node has stopped it.
-    pub(super) fn is_about_to_fail(self, task: &Task) -> bool {
+    pub(crate) fn is_about_to_fail(self, task: &Task) -> bool {
         let is_early = |since| self.ends_at(task).is_none_or(|end| since <= end);
         task.is_live() && !is_lost(task) && unhealthy_since(task).is_some_and(is_early)
     }
 
     /// Returns the last time at which the task was seen, if it has run for the period or has done its work.
-    pub(super) fn passed_at(self, task: &Task, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn passed_at(self, task: &Task, now: Timestamp) -> Option<Timestamp> {
         let until = if task.is_live() { now } else { task.status.applied_at };
         let has_lasted = self.ends_at(task).is_some_and(|end| until >= end) && !self.is_about_to_fail(task);
         (!self.has_failed(task) && (has_lasted || task.status.state == TaskState::Complete)).then_some(until)
     }
+}
+
+/// True if the task was rejected for a missing folder and its slot has not tried all nodes: the next one is tried at
+/// once. (The scheduler avoids nodes that rejected it.)
+pub(super) fn may_fit_elsewhere(view: &View, slot: &Slot, task: &Task) -> bool {
+    if task.slot == 0 || !task.lacks_folder() {
+        return false;
+    }
+    let tried: BTreeSet<NodeId> = slot.tasks.iter().filter(|t| t.lacks_folder()).map(|t| t.node).collect();
+    let fits = |node: &&Arc<Node>| node.takes_tasks() && filter::fits_forever(&task.spec, node);
+    // The history may be shorter than the list of nodes, and the scheduler may have reasons to leave one out.
+    let tries = task.attempt.rejections as usize + 1;
+    tried.len() < MOST_TRIED
+        && tries < view.nodes().filter(fits).take(MOST_TRIED).count()
+        && view.nodes().filter(fits).any(|node| !tried.contains(&node.id))
 }
 
 fn unhealthy_since(task: &Task) -> Option<Timestamp> {
@@ -105,7 +126,7 @@ pub(crate) fn is_broken(monitor: Monitor, slot: &Slot, now: Timestamp) -> bool {
 }
 
 /// True if no node can take the task, and no other task of its slot holds a place that it could get.
-pub(super) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
+pub(crate) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
     // The scheduler runs later in a pass. If this plan has changed the slot, the error may be about a task that has ended.
     let is_in_plan = |task: &Arc<Task>| task.meta.version > view.version();
     let holds_place = |other: &Arc<Task>| {
@@ -118,7 +139,7 @@ pub(super) fn has_no_place(view: &View, slot: &Slot, task: &Task) -> bool {
 }
 
 /// True if the slot of an idle task is about to serve again with the last template that worked, as after a crash or a reboot.
-pub(super) fn recovers(service: &Service, task: &Task) -> bool {
+pub(crate) fn recovers(service: &Service, task: &Task) -> bool {
     // A global task on a lost node has no replacement, and the first task of a numbered slot has never served.
     let returns =
         if task.slot == 0 { !is_lost(task) } else { is_lost(task) || task.origin.cause != Cause::EmptySlot };
@@ -129,7 +150,7 @@ pub(super) fn recovers(service: &Service, task: &Task) -> bool {
 }
 
 /// True if the template of the service has wanted tasks, and none of them has a node.
-pub(super) fn is_untried(view: &View, service: &Service) -> bool {
+pub(crate) fn is_untried(view: &View, service: &Service) -> bool {
     let is_new = |task: &&Arc<Task>| task.is_wanted() && task.spec_version == service.spec_version;
     let states = view.tasks_of_service(&service.id).filter(is_new).map(|task| task.status.state);
     states.max().is_some_and(|state| state < TaskState::Assigned)
@@ -151,7 +172,7 @@ pub(crate) fn works(view: &View, service: &Service, now: Timestamp) -> bool {
 
 /// True if others await the completion of the service, and its template has not completed. A migration may fail long after the
 /// monitoring period.
-pub(super) fn is_unfinished(view: &View, service: &Service) -> bool {
+pub(crate) fn is_unfinished(view: &View, service: &Service) -> bool {
     let is_complete =
         |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_dirty(view, task, service);
     service.spec.task.restart.condition != RestartCondition::Any
