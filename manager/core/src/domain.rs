@@ -5,8 +5,8 @@
 //! Never:   contacts a CA, or serves a request.
 //! Start:   [`certificate`], [`label_domain`].
 //!
-//! Files in reading order: `control.rs`, `port.rs`, `certificate.rs`, `label_domain.rs`, `traefik.rs`, `exposure.rs`,
-//! `access.rs`, `former.rs`. In other crates: `types/src/domain.rs`, `manager/server/src/domain.rs`.
+//! Files in reading order: `control.rs`, `port.rs`, `certificate.rs`, `label_domain.rs`, `exposure.rs`,
+//! `access.rs`, `former.rs`. In other crates: `types/src/domain.rs`, `manager/traefik`, `manager/server/src/domain.rs`.
 
 pub mod access;
 pub mod certificate;
@@ -15,7 +15,3 @@ pub mod exposure;
 pub mod former;
 pub mod label_domain;
 pub(crate) mod port;
-pub(crate) mod traefik;
-
-#[cfg(any(test, fuzzing))]
-pub use traefik::fuzz;

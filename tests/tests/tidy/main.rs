@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Folders of the cores.
-const CORES: [&str; 3] = ["manager/core", "worker/core", "worker/network/plan"];
+const CORES: [&str; 4] = ["manager/core", "manager/traefik", "worker/core", "worker/network/plan"];
 
 fn root() -> PathBuf {
     std::fs::canonicalize("..").expect("tests is a folder of the repository")

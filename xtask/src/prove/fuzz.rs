@@ -50,7 +50,7 @@ pub(super) const PROOFS: &[Proof] = &[
     Proof {
         name: "fuzz/traefik",
         about: "Traefik's rules and labels",
-        run: |_, name| run(name, "manager/core/src/domain/traefik"),
+        run: |_, name| run(name, "manager/traefik/src"),
     },
     Proof { name: "fuzz/cron", about: "schedules", run: |_, name| run(name, "types/src/time/schedule") },
     Proof {

@@ -21,9 +21,9 @@ use swarm_types::service::{Service, ServiceSpec};
 
 use crate::control::Denied;
 use crate::domain;
-use crate::domain::traefik::proxy::Proxy;
-use crate::domain::traefik::{self, Former, Shared, setting};
 use crate::store::{Draft, View};
+use swarm_manager_traefik::proxy::Proxy;
+use swarm_manager_traefik::{self as traefik, Former, Shared, setting};
 
 use kept::Kept;
 pub(crate) use kept::may_drop;

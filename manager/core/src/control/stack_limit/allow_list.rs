@@ -35,7 +35,7 @@ use crate::domain::{certificate, label_domain};
 use crate::store::{Draft, View};
 
 /// Beginning of the labels that swarmd may define later. Other programs use `swarm.` too, so only those with a row are ours.
-/// Traefik's have their rows in `traefik::word`.
+/// Traefik's have their rows in `manager/traefik/src/word.rs`.
 const RESERVED: &str = "swarmd.";
 /// Reserved labels, each with true if the user may set it. A key that ends with a dot stands for all that begin so.
 const LABELS: [(&str, bool); 10] = [

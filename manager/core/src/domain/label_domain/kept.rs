@@ -17,9 +17,9 @@ use swarm_types::service::{Service, ServiceSpec};
 
 use super::{has_labels, is_on_host, is_traefik, labels, may_be_reached};
 use crate::control::Denied;
-use crate::domain::traefik::proxy::Proxy;
-use crate::domain::traefik::setting::{self, Settings};
 use crate::store::{Change, Draft, Object, View};
+use swarm_manager_traefik::proxy::Proxy;
+use swarm_manager_traefik::setting::{self, Settings};
 
 /// Label of the configs, with the name of the service.
 pub const LABEL: &str = "swarm.traefik";

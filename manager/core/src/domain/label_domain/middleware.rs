@@ -17,10 +17,10 @@ use swarm_types::service::{Service, ServiceSpec};
 use super::login_route::{self, Routes};
 use super::{Kept, Unserved, around, follow, has_labels, is_same, of_labels, unserved};
 use crate::control::Denied;
-use crate::domain::traefik::file::{self, File};
 use crate::store::{Draft, View};
+use swarm_manager_traefik::file::{self, File};
 
-pub use crate::domain::traefik::file::Entry;
+pub use swarm_manager_traefik::file::Entry;
 
 /// A domain as nodes get it, or the reason why they do not.
 pub(super) type Outcome = Result<Domain, String>;

@@ -5,9 +5,9 @@ use swarm_types::meta::Labels;
 use swarm_types::network::AttachmentSpec;
 use swarm_types::service::ServiceSpec;
 
-use crate::domain::traefik::file::File;
-use crate::domain::traefik::proxy::Proxy;
-use crate::domain::traefik::{Former, Shared, read};
+use crate::file::File;
+use crate::proxy::Proxy;
+use crate::{Former, Shared, read};
 
 fn service(name: &str, alias: &str) -> ServiceSpec {
     let mut spec = ServiceSpec::default();

@@ -20,7 +20,7 @@ pub(super) const STANDARD: [(&str, u16); 4] =
 
 /// A Traefik in the cluster, or a removed one whose settings go on to hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Proxy {
+pub struct Proxy {
     /// Name of its service.
     service: String,
     entry_points: BTreeMap<String, EntryPoint>,
@@ -65,7 +65,7 @@ pub(super) struct NoEntry {
 
 impl Proxy {
     /// Returns the Traefik of a service with these settings.
-    pub(crate) fn of(service: &str, settings: &Settings) -> Proxy {
+    pub fn of(service: &str, settings: &Settings) -> Proxy {
         let mut proxy = Proxy { service: service.to_owned(), ..Proxy::default() };
         for (name, value) in settings {
             if let Some((name, option)) = entry_point(name) {
@@ -90,7 +90,7 @@ impl Proxy {
     }
 
     /// Returns in a few words what the settings require.
-    pub(crate) fn summary(&self) -> Vec<String> {
+    pub fn summary(&self) -> Vec<String> {
         let gates = self.entry_points.iter().filter(|(_, entry)| !entry.middlewares.is_empty());
         let mut parts: Vec<String> = gates
             .map(|(name, entry)| {
@@ -111,7 +111,7 @@ impl Proxy {
     }
 
     /// True if the settings have something that cannot be followed here, so that only the user can compare them with the labels.
-    pub(crate) fn is_unclear(&self) -> bool {
+    pub fn is_unclear(&self) -> bool {
         let is_unreadable = |text: &String| constraint::is_met(text, &Labels::new()).is_err();
         self.unknown.is_some() || self.constraints.iter().any(is_unreadable)
     }
@@ -122,7 +122,7 @@ impl Proxy {
     }
 
     /// True unless its settings leave out a service with these labels.
-    pub(crate) fn selects(&self, labels: &Labels) -> bool {
+    pub fn selects(&self, labels: &Labels) -> bool {
         self.admits(labels).is_ok()
     }
 

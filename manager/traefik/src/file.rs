@@ -22,14 +22,14 @@ const SHORTEST_SECRET: usize = 8;
 
 /// Parts that labels name as `NAME@file`, by their names in lower case without the provider.
 #[derive(Debug, Default)]
-pub(crate) struct File<'a> {
+pub struct File<'a> {
     pub(super) middlewares: Parts<'a>,
     transports: Parts<'a>,
 }
 
 impl<'a> File<'a> {
     /// Sorts the labels of the cluster. Quotes around a value belong to it, unlike in the labels of services.
-    pub(crate) fn of(labels: &'a Labels) -> File<'a> {
+    pub fn of(labels: &'a Labels) -> File<'a> {
         let mut file = File::default();
         for (key, value) in labels {
             let Some(Key { section, name, option }) = Key::parse(key) else { continue };
@@ -41,7 +41,7 @@ impl<'a> File<'a> {
     }
 
     /// True if there is a middleware with a name such as `auth@file`, in lower case.
-    pub(crate) fn has_middleware(&self, name: &str) -> bool {
+    pub fn has_middleware(&self, name: &str) -> bool {
         name.strip_suffix(PROVIDER).is_some_and(|name| self.middlewares.contains_key(name))
     }
 
@@ -111,7 +111,7 @@ pub(super) fn is_named(name: &str) -> bool {
 }
 
 /// Returns the reason why a site with a middleware of this name is not served.
-pub(crate) fn missing(name: &str) -> String {
+pub fn missing(name: &str) -> String {
     match is_named(name) {
         true => format!("the cluster has no middleware {name} (`swarmctl domain middleware add FILE`)"),
         false => format!("no label defines the middleware {name}"),
@@ -122,7 +122,7 @@ pub(crate) fn missing(name: &str) -> String {
 ///
 /// # Errors
 /// Returns the reason why the domain must not be served.
-pub(crate) fn resolve(site: &ServiceSpec, domain: &Domain, shared: &Shared<'_>) -> Result<Domain, String> {
+pub fn resolve(site: &ServiceSpec, domain: &Domain, shared: &Shared<'_>) -> Result<Domain, String> {
     let mut read = Read::default();
     // Nodes change the path last, so a login service among the middlewares gets that of the client.
     let Rules { strip_paths, add_path, .. } = &domain.rules;
@@ -155,7 +155,7 @@ fn apply(
 }
 
 /// Returns the middlewares of the cluster, and then its transports.
-pub(crate) fn entries(shared: &Shared<'_>) -> Vec<Entry> {
+pub fn entries(shared: &Shared<'_>) -> Vec<Entry> {
     let File { middlewares, transports } = &shared.file;
     let middlewares = middlewares.iter().map(|(name, options)| of_middleware(name, options, shared));
     middlewares

@@ -3,7 +3,7 @@ use swarm_types::service::ServiceSpec;
 use swarm_types::testing::service;
 
 use super::*;
-use crate::domain::traefik::setting;
+use crate::setting;
 
 /// Returns the service of a Traefik with these arguments and published ports.
 fn traefik(args: &str, ports: &[(u16, u16)]) -> ServiceSpec {

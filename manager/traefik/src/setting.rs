@@ -19,7 +19,7 @@ use super::word::{self, ENTRY_POINT, Effect, PROVIDER};
 
 /// Settings by their names in lower case. Addresses of entry points are `:PORT` with the port that nodes open for them, or
 /// empty.
-pub(crate) type Settings = BTreeMap<String, String>;
+pub type Settings = BTreeMap<String, String>;
 
 /// Name of the setting with the path of a file that contains all others.
 pub(super) const FILE: &str = "configfile";
@@ -27,7 +27,7 @@ pub(super) const FILE: &str = "configfile";
 pub(super) const INSECURE: &str = "serverstransport.insecureskipverify";
 
 /// Returns the settings of a Traefik that concern the names of other services.
-pub(crate) fn of(spec: &ServiceSpec) -> Settings {
+pub fn of(spec: &ServiceSpec) -> Settings {
     let all = given(spec);
     let is_needed = |name: &str| match name.split('.').next() {
         Some("entrypoints") => {
@@ -52,7 +52,7 @@ pub(crate) fn of(spec: &ServiceSpec) -> Settings {
 }
 
 /// True if a command has settings of Traefik that make it read labels.
-pub(crate) fn is_command(spec: &ServiceSpec) -> bool {
+pub fn is_command(spec: &ServiceSpec) -> bool {
     let container = &spec.task.container;
     let mut words = container.entrypoint.iter().chain(&container.args);
     words.any(|word| {
@@ -63,7 +63,7 @@ pub(crate) fn is_command(spec: &ServiceSpec) -> bool {
 
 /// True if the environment makes a Traefik read labels. Other services may get the same variables from a shared file, so the
 /// image or the ports must fit too.
-pub(crate) fn is_environment(spec: &ServiceSpec) -> bool {
+pub fn is_environment(spec: &ServiceSpec) -> bool {
     let container = &spec.task.container;
     let reads_labels = |pair: &String| {
         pair.starts_with("TRAEFIK_PROVIDERS_DOCKER") || pair.starts_with("TRAEFIK_PROVIDERS_SWARM")

@@ -8,17 +8,17 @@
 
 mod access;
 mod constraint;
-pub(crate) mod file;
+pub mod file;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod guard;
 mod middleware;
-pub(crate) mod proxy;
+pub mod proxy;
 mod redirect;
 mod router;
 mod rule;
 mod service;
-pub(crate) mod setting;
+pub mod setting;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -38,11 +38,11 @@ use word::Effect;
 
 /// Domains of a service, and remarks on labels without effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Read {
-    pub(crate) domains: Vec<Domain>,
-    pub(crate) remarks: Vec<String>,
+pub struct Read {
+    pub domains: Vec<Domain>,
+    pub remarks: Vec<String>,
     /// Names that the labels describe and that are not served.
-    pub(crate) closed: Vec<Closed>,
+    pub closed: Vec<Closed>,
     /// Domains so far, each with the priority of its router.
     found: Vec<(Domain, usize)>,
     /// Places for which a router admits only some clients, or needs something that is not supported.
@@ -56,16 +56,16 @@ pub(crate) struct Read {
 
 /// A name and path that is not served.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Closed {
+pub struct Closed {
     /// Name or wildcard, in lower case.
-    pub(crate) host: String,
+    pub host: String,
     /// Beginning of the paths; empty: all.
-    pub(crate) path: String,
-    pub(crate) reason: String,
+    pub path: String,
+    pub reason: String,
     /// Label with which it is served; empty: none is enough.
-    pub(crate) opener: String,
+    pub opener: String,
     /// True if Traefik does not serve it to everyone either, according to its settings.
-    pub(crate) is_meant: bool,
+    pub is_meant: bool,
 }
 
 /// A label as the user wrote it.
@@ -91,10 +91,10 @@ struct Http<'a> {
 
 /// Objects to which the labels of a service may refer: the Traefiks of the cluster, and the middlewares of all services.
 #[derive(Debug, Default)]
-pub(crate) struct Shared<'a> {
-    pub(crate) proxies: Vec<Proxy>,
+pub struct Shared<'a> {
+    pub proxies: Vec<Proxy>,
     /// Services that may describe a middleware, or decide on logins.
-    pub(crate) services: Vec<&'a ServiceSpec>,
+    pub services: Vec<&'a ServiceSpec>,
     /// Names of the services whose middlewares and aliases count only within their stack.
     scoped_services: BTreeSet<&'a str>,
     /// Middlewares and servers transports of the cluster.
@@ -122,23 +122,23 @@ fn stack(spec: &ServiceSpec) -> Option<&str> {
 
 impl<'a> Shared<'a> {
     /// Begins with the middlewares of the cluster.
-    pub(crate) fn new(file: file::File<'a>) -> Shared<'a> {
+    pub fn new(file: file::File<'a>) -> Shared<'a> {
         Shared { file, ..Shared::default() }
     }
 
     /// Adds the middlewares that the labels of a service describe.
-    pub(crate) fn add(&mut self, labels: &'a Labels) {
+    pub fn add(&mut self, labels: &'a Labels) {
         describe(&mut self.global, labels);
     }
 
     /// Does the same for a service whose middlewares and aliases count only within its stack.
-    pub(crate) fn add_scoped(&mut self, spec: &'a ServiceSpec, labels: &'a Labels) {
+    pub fn add_scoped(&mut self, spec: &'a ServiceSpec, labels: &'a Labels) {
         self.scoped_services.insert(&spec.annotations.name);
         describe(self.scoped.entry(stack(spec)).or_default(), labels);
     }
 
     /// Adds the middlewares that were on the service of a removed Traefik, unless a service describes them now.
-    pub(crate) fn add_kept(&mut self, labels: &'a Labels) {
+    pub fn add_kept(&mut self, labels: &'a Labels) {
         for (name, options) in middlewares(labels) {
             self.global.entry(name).or_insert(Some(options));
         }
@@ -173,7 +173,7 @@ impl<'a> Shared<'a> {
     }
 
     /// True if a site gets a middleware by this name.
-    pub(crate) fn describes(&self, site: &ServiceSpec, middleware: &str) -> bool {
+    pub fn describes(&self, site: &ServiceSpec, middleware: &str) -> bool {
         self.middleware(site, middleware).is_some()
     }
 
@@ -189,24 +189,24 @@ impl<'a> Shared<'a> {
 }
 
 /// Domains that were read earlier from the same labels of a service.
-pub(crate) struct Former<'a> {
-    pub(crate) domains: &'a [Domain],
+pub struct Former<'a> {
+    pub domains: &'a [Domain],
     /// True if the labels of the services described a middleware before the present change.
-    pub(crate) described: &'a dyn Fn(&str) -> bool,
+    pub described: &'a dyn Fn(&str) -> bool,
 }
 
 /// True if the labels contain any for Traefik.
-pub(crate) fn is_there(labels: &Labels) -> bool {
+pub fn is_there(labels: &Labels) -> bool {
     labels.keys().any(|key| is_key(key))
 }
 
 /// True if the key of a label is for Traefik.
-pub(crate) fn is_key(key: &str) -> bool {
+pub fn is_key(key: &str) -> bool {
     key.trim_start().get(..8).is_some_and(|start| start.eq_ignore_ascii_case("traefik."))
 }
 
 /// Returns the domains that the labels `own` of a service describe.
-pub(crate) fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former: &Former<'_>) -> Read {
+pub fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former: &Former<'_>) -> Read {
     let (mut read, service) = (Read::default(), site.annotations.name.as_str());
     let default_rule = proxy::default_rule(&shared.proxies, own, service);
     let mut http = Http::default();
@@ -255,7 +255,7 @@ pub(crate) fn read(site: &ServiceSpec, own: &Labels, shared: &Shared<'_>, former
 
 impl Read {
     /// Returns the places that a router protects and that are not served, each with the port of its tasks.
-    pub(crate) fn closed_guards(&self) -> Vec<Domain> {
+    pub fn closed_guards(&self) -> Vec<Domain> {
         let is_closed = |guard: &&Guard| {
             self.closed
                 .iter()
