@@ -21,23 +21,15 @@ use swarm_types::task::TaskStatus;
 use swarm_types::time::Timestamp;
 
 use crate::address;
-use crate::allocator::Allocator;
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
-use crate::domain::exposure::Exposure;
-use crate::job::run::JobRuns;
 use crate::node::dispatcher::{
     Assignments, Close, Delivery, Networks, NetworksDelivery, Overload, Registration, Sessions, Statuses,
     Verdict,
 };
+use crate::pass::{LOOPS, Restore};
 use crate::plan::{MAX_CHANGES, Plan};
-use crate::scheduler::Scheduler;
-use crate::service::pre_deploy::Steps;
-use crate::slot::Slots;
 use crate::store::{Event, View};
-use crate::task::reaper::Reaper;
-use crate::volume::copies::Copies;
-use crate::volume::standby::control_loop::Standbys;
 
 /// Pause before the next pass if a loop has more to do but proposed nothing.
 const MIN_PASS_INTERVAL: Duration = Duration::from_millis(10);
@@ -47,28 +39,6 @@ const REFUSALS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(200);
 /// Time after which loops that have panicked are tried again: a user may have removed the cause.
 const RETRY_PARKED: Duration = Duration::from_secs(60);
-
-/// Function that creates a control loop from a view.
-pub type Restore = fn(&View) -> Box<dyn ControlLoop + Send>;
-
-/// Control loops of a pass, in order; sessions, version, addresses and statuses run before them.
-pub const LOOPS: &[(&str, Restore)] = &[
-    // First, so that the use of a volume or directory is recorded before another loop deletes the task.
-    ("copies", |view| Box::new(Copies::restore(view))),
-    ("homes", |view| Box::new(crate::volume::directory::homes::Homes::restore(view))),
-    // Before the scheduler, so that the tasks that it places have leases.
-    ("standby", |view| Box::new(Standbys::restore(view))),
-    ("exposure", |view| Box::new(Exposure::restore(view))),
-    ("logins", |view| Box::new(crate::web::login::EndedLogins::restore(view))),
-    // Before the slots, so that they act on its removals in the same pass.
-    ("deploys", |view| Box::new(crate::stack::finish::Deploys::restore(view))),
-    ("pre-deploy", |view| Box::new(Steps::restore(view))),
-    ("slots", |view| Box::new(Slots::restore(view))),
-    ("job runs", |view| Box::new(JobRuns::restore(view))),
-    ("allocator", |view| Box::new(Allocator::restore(view))),
-    ("scheduler", |view| Box::new(Scheduler::restore(view))),
-    ("reaper", |view| Box::new(Reaper::restore(view))),
-];
 
 struct RunningLoop {
     name: &'static str,

@@ -8,6 +8,7 @@ pub mod context;
 pub mod control_loop;
 pub mod plan;
 pub mod reason;
+mod shell;
 
 pub mod control;
 
@@ -27,14 +28,16 @@ pub mod domain;
 pub mod web;
 
 pub mod cluster_clock;
-pub mod monitoring;
 
 pub mod image;
 pub mod node;
 
-pub mod leader;
+pub mod pass;
 
 pub mod dry_run;
+pub mod monitoring;
+
+pub mod leader;
 
 #[cfg(test)]
 mod properties;

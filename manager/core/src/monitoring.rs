@@ -5,13 +5,11 @@
 //! Never:   sends a message.
 //! Start:   [`verdict`], [`why`], [`alert`].
 //!
-//! Files in reading order: `event.rs`, `audit.rs`, `slot.rs`, `rollout.rs`, `verdict.rs`, `why.rs`, `alert.rs`. In other crates:
+//! Files in reading order: `event.rs`, `audit.rs`, `verdict.rs`, `why.rs`, `alert.rs`. In other crates:
 //! `types/src/alert.rs`, `manager/server/src/monitoring.rs`.
 
 pub mod alert;
 pub mod audit;
 pub mod event;
-pub mod rollout;
-mod slot;
 pub mod verdict;
 pub mod why;

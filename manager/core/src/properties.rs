@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::control;
 use crate::control::cluster::Founding;
 use crate::control_loop::ControlLoop;
-use crate::leader::LOOPS;
+use crate::pass::LOOPS;
 use crate::plan::Plan;
 use crate::scheduler::Scheduler;
 use crate::service::rebalance;
@@ -355,7 +355,7 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
     let waits = |t: &&Arc<Task>| t.status.state == TaskState::Pending && t.is_wanted();
     let may_start = |t: &&Arc<Task>| {
         view.service(&t.service)
-            .is_none_or(|service| crate::service::release::hold(view, service, t.template()).is_none())
+            .is_none_or(|service| crate::service::template::hold(view, service, t.template()).is_none())
     };
     let mut waiting: Vec<Arc<Task>> = view.tasks().filter(waits).filter(may_start).cloned().collect();
     // A group waits while the node of a task that it replaces has returned, but not reported yet.
@@ -381,7 +381,7 @@ fn dumb_twin(view: &View, now: swarm_types::time::Timestamp) -> Vec<(String, Str
         // A task that is to run at once needs a place of its own.
         let is_held = task.desired_state == TaskState::Ready;
         let old = view.task(&GroupKey::waiting(&task).predecessor).filter(|old| is_held && old.is_live());
-        let starts_first = old.is_some_and(|old| crate::slot::succession::starts_first(view, old));
+        let starts_first = old.is_some_and(|old| crate::task::rules::starts_first(view, old));
         let best = |without: Option<&Arc<Task>>| {
             let infos = totals(view, &tasks, without);
             let fits = |(_, info): &(usize, &NodeInfo)| {

@@ -1,12 +1,12 @@
 //! Service: the steps by which a change of a service takes effect.
 //!
 //! Reads:   services, their tasks.
-//! Writes:  the status of updates and pre-deploy steps, and their tasks; tasks that move to emptier nodes.
+//! Writes:  the status of updates and pre-deploy steps, the tasks of steps; causes for [slots](crate::slot).
 //! Never:   chooses a node.
 //! Start:   [`update`].
 //!
-//! Files in reading order: `change.rs`, `consequence.rs`, `release.rs`, `update.rs`, `rotation.rs`, `dependency.rs`, `pre_deploy.rs`,
-//! `rebalance.rs`. In other crates: `types/src/service.rs`.
+//! Files in reading order: `versions.rs`, `change.rs`, `consequence.rs`, `release.rs`, `template.rs`, `update.rs`, `rollout.rs`,
+//! `rotation.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates: `types/src/service.rs`.
 
 pub(crate) mod change;
 pub(crate) mod consequence;
@@ -14,5 +14,8 @@ pub mod dependency;
 pub mod pre_deploy;
 pub mod rebalance;
 pub(crate) mod release;
+pub mod rollout;
 pub(crate) mod rotation;
+pub(crate) mod template;
 pub mod update;
+pub mod versions;

@@ -29,6 +29,7 @@ mod awaited;
 mod backoff;
 mod budget;
 mod cause;
+pub(crate) mod condition;
 mod control_loop;
 mod departure;
 pub mod mode;
@@ -37,6 +38,7 @@ pub(crate) mod proof;
 pub mod scaling;
 pub mod state;
 pub mod succession;
+pub(crate) mod trial;
 mod turns;
 
 pub(crate) use action::{change, evict};

@@ -16,6 +16,7 @@ mod store;
 mod table;
 mod transaction;
 mod view;
+pub mod web_interface;
 
 pub use draft::{Checkpoint, Draft};
 pub use event::{Event, Object};

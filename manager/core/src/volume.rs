@@ -9,6 +9,7 @@
 //! `anonymous.rs`, `stack_data.rs`, `survey.rs`, `standby.rs`, `directory.rs`, `replacement.rs`. In other crates: `types/src/volume.rs`, `manager/server/src/volume.rs`.
 
 pub mod anonymous;
+pub(crate) mod awaited;
 pub mod backup;
 pub mod control;
 pub mod copies;

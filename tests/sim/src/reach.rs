@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::panic::Location;
 
-use swarm_manager_core::leader::LOOPS;
+use swarm_manager_core::pass::LOOPS;
 
 thread_local! {
     static REACHED: RefCell<Reached> = RefCell::default();

@@ -82,7 +82,10 @@ fn every_crate_is_described() {
 #[test]
 fn every_control_loop_is_described() {
     let read = |path: &str| fs::read_to_string(root().join(path)).expect(path);
-    let (core, server) = (read("manager/core/src/leader.rs"), read("manager/server/src/leader.rs"));
+    let (core, server) = (
+        read("manager/core/src/leader.rs") + &read("manager/core/src/pass.rs"),
+        read("manager/server/src/leader.rs"),
+    );
     let marks = ["|view| Box::new(", "(parked, \"", ".spawn_loop(", ".spawn_once("];
     let lines =
         core.lines().chain(server.lines()).filter(|line| marks.iter().any(|mark| line.contains(mark)));

@@ -1,11 +1,11 @@
-//! Checks that no compiler makes: dependencies between crates, headers, sizes, names, links, lints.
+//! Checks that no compiler makes: dependencies between crates, headers, sizes, floors, links, lints.
 //!
 //! They read the repository as text and through `cargo metadata`. Each failure names the remedy.
 
 mod code;
 mod crates;
 mod documents;
-mod names;
+mod floors;
 mod sizes;
 
 use std::collections::{BTreeMap, BTreeSet};

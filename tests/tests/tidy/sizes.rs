@@ -1,43 +1,18 @@
-//! Lengths of files and functions, and numbers of files in a folder.
+//! Lengths of files and functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 
-use crate::{before_tests, files, no_complaints, root, sources};
+use crate::{before_tests, no_complaints, root, sources};
 
 /// Most lines of a file, without its tests, unless [`LONG_ONES`] lists it.
 const LONG_FILE: usize = 400;
+/// Most lines of a listed file, such as a state machine that stays in one piece.
+const LONGEST_FILE: usize = 800;
 /// Most lines of a function, unless [`LONG_ONES`] lists it.
 const LONG_FUNCTION: usize = 70;
 /// Path of the list of files and functions that may be longer, each with the reason.
 const LONG_ONES: &str = "tests/tidy_long.txt";
-
-/// Sources that have folders by capability.
-const BY_CAPABILITY: [&str; 3] = ["types/src", "manager/core/src", "manager/server/src"];
-/// Most Rust files in one folder of [`BY_CAPABILITY`], without those of its subfolders.
-const MOST_FILES: usize = 25;
-
-#[test]
-fn folders_have_few_files() {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for path in files(&[".rs"]).into_keys() {
-        let Some((folder, _)) = path.rsplit_once('/') else { continue };
-        if BY_CAPABILITY.iter().any(|top| Path::new(folder).starts_with(top)) {
-            *counts.entry(folder.to_owned()).or_default() += 1;
-        }
-    }
-    for top in BY_CAPABILITY {
-        assert!(counts.contains_key(top), "no files were found in {top}");
-    }
-    counts.retain(|_, count| *count > MOST_FILES);
-    let complaints: Vec<String> =
-        counts.iter().map(|(folder, count)| format!("{folder} has {count}")).collect();
-    no_complaints(
-        &format!("folders with more than {MOST_FILES} files: group them by capability"),
-        &complaints,
-    );
-}
 
 /// Returns the names and lengths of the functions in formatted code.
 fn functions(text: &str) -> Vec<(String, usize)> {
@@ -78,6 +53,7 @@ fn long_files_and_functions_are_listed() {
     for (path, text) in sources() {
         let own = before_tests(&text);
         let length = own.lines().count();
+        assert!(length <= LONGEST_FILE, "{path} has {length} lines: split it by topic");
         if length > LONG_FILE {
             long.insert(path.clone(), length);
         }

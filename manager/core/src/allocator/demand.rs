@@ -11,8 +11,8 @@ use swarm_types::service::{Mode, ServiceSpec};
 
 use super::address::capacity;
 use super::endpoint::{has_vip, is_on};
-use crate::scheduler::filter::fits_forever;
 use crate::store::View;
+use crate::task::rules::fits_forever;
 
 /// Addresses of an IPv4 subnet that are never assigned: the first, the last and the gateway.
 const UNUSABLE: u64 = 3;

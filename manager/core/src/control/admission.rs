@@ -23,8 +23,8 @@ use super::encryption::{cannot_encrypt, encrypts};
 use super::{Denied, outbound, resolve};
 use crate::allocator::{endpoint, port};
 use crate::domain::{self, certificate, label_domain};
-use crate::scheduler::filter::fits_forever;
 use crate::store::{Draft, Key, View};
+use crate::task::rules::fits_forever;
 
 /// Checks the networks and ports of a service, replaces names of networks with ids, and completes the template
 /// accordingly.

@@ -5,6 +5,8 @@
 //! Never:   decides what is wrong: see `alert`.
 //! Start:   [`note`], [`unsent`].
 
+pub(crate) mod subject;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +15,29 @@ use swarm_types::alert::{Alert, AlertKey, AlertKind, Alerts, MessageFormat, Outa
 use swarm_types::service::Service;
 use swarm_types::time::Timestamp;
 
+use self::subject::is_of_removed_service;
 use super::mailto::Mailto;
 use super::{Denied, cluster};
-use crate::monitoring::alert::Changes;
 use crate::store::{Draft, View};
+
+/// Time without a leader from which it is an outage rather than an election.
+pub const SHORTEST_OUTAGE: Duration = Duration::from_secs(30);
+
+/// New and ended alerts.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// Alerts that begin, each with the name of its object and its description.
+    pub begun: BTreeMap<AlertKey, (String, String)>,
+    /// Alerts that are over.
+    pub over: Vec<AlertKey>,
+}
+
+impl Changes {
+    /// True if nothing has changed.
+    pub fn is_empty(&self) -> bool {
+        self.begun.is_empty() && self.over.is_empty()
+    }
+}
 
 /// Most receivers.
 const MOST_RECEIVERS: usize = 32;
@@ -67,11 +88,7 @@ pub fn note(draft: &mut Draft, changes: &Changes) -> Result<(), Denied> {
 pub fn note_outage(draft: &mut Draft, length: Duration, is_reported: bool) -> Result<(), Denied> {
     let (mut cluster, ended) = (cluster::get(draft)?, draft.now());
     // An earlier leader may have stored it before it stepped down.
-    if cluster
-        .alerts
-        .last_outage
-        .is_some_and(|last| ended.since(last.ended) < crate::monitoring::alert::outage::SHORTEST)
-    {
+    if cluster.alerts.last_outage.is_some_and(|last| ended.since(last.ended) < SHORTEST_OUTAGE) {
         return Ok(());
     }
     // A manager that missed a short term of a leader counts from the outage before it.
@@ -357,7 +374,7 @@ fn is_subject(view: &View, name: &str) -> bool {
 /// Returns the alerts for users. Those of a removed service are omitted: they are stored until their end is reported.
 pub fn listed(view: &View) -> Option<Alerts> {
     let mut alerts = public(&view.cluster()?.alerts);
-    alerts.all.retain(|key, _| !crate::monitoring::alert::is_of_removed_service(key, view));
+    alerts.all.retain(|key, _| !is_of_removed_service(key, view));
     Some(alerts)
 }
 

@@ -19,7 +19,7 @@ use crate::store::View;
 /// Fails if another service has one of them, if it is the name of the managers, if redirects lead in a circle, or if a service
 /// publishes a port on which nodes serve domains.
 pub(crate) fn admit(view: &View, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Denied> {
-    if let Some((name, other)) = crate::web::shared_name(view, id, spec) {
+    if let Some((name, other)) = crate::store::web_interface::shared_name(view, id, spec) {
         let other = &other.spec.annotations.name;
         return denied(format!(
             "domain {name} is routed to service {other}, and the web interface shares its name with no other service: \

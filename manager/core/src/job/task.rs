@@ -23,12 +23,12 @@ use crate::context::Context;
 use crate::node::absence::is_away;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::scheduler::filter::fits_forever;
-use crate::service::release::{Purpose, held_run};
+use crate::service::template::{Purpose, held_run};
 use crate::slot::action::{Start, create, create_in_run, set_desired};
 use crate::slot::mode::{belongs_on, lowest_free};
 use crate::slot::state::{numbered, on_node};
 use crate::store::{SlotKey, View};
+use crate::task::rules::fits_forever;
 use crate::task::rules::{Decision, decide};
 
 /// Time for which a run waits for a node that is down: it may only be disconnected, and finish the task.

@@ -12,7 +12,7 @@ mod cause;
 mod certificate;
 pub mod control_loop;
 mod current;
-pub(super) mod data;
+mod data;
 pub(super) mod job_run;
 mod log_collector;
 mod machine;
@@ -38,6 +38,7 @@ use swarm_types::network::set::NetworkProblem;
 use swarm_types::time::Timestamp;
 
 use super::why::Query;
+use crate::control::alert::Changes;
 use crate::node::dispatcher::Overload;
 use crate::store::View;
 use cause::Explained;
@@ -47,7 +48,6 @@ pub use missing::wanted;
 pub use request::Answers;
 use request::Requests;
 use rule::Condition;
-pub(crate) use rule::is_of_removed_service;
 
 /// Time for which a condition must be absent before its alert is over: one that comes and goes is one alert.
 const CALM: Duration = Duration::from_secs(60);
@@ -122,22 +122,6 @@ pub struct Machine {
     pub cert_ends: Timestamp,
     /// Time from the issue of that certificate to its end.
     pub cert_life: Duration,
-}
-
-/// New and ended alerts.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Changes {
-    /// Alerts that begin, each with the name of its object and its description.
-    pub begun: BTreeMap<AlertKey, (String, String)>,
-    /// Alerts that are over.
-    pub over: Vec<AlertKey>,
-}
-
-impl Changes {
-    /// True if nothing has changed.
-    pub fn is_empty(&self) -> bool {
-        self.begun.is_empty() && self.over.is_empty()
-    }
 }
 
 /// Follows the conditions of alerts while a manager leads. The alerts themselves are in the store, so a new leader sends no

@@ -15,8 +15,8 @@ use swarm_types::data::DataObject;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::volume::{Purpose, Volume};
 
-use crate::control::history::{is_same, requested};
 use crate::domain::access::{self, Widened};
+use crate::service::versions::{is_same, requested};
 use crate::store::{Event, Object, View};
 use crate::volume::stack_data::failed;
 use field::Fields;

@@ -17,10 +17,10 @@ use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::time::Timestamp;
 
 use super::alert::{job_run, wanted};
-use super::rollout::{self, Since};
-use super::slot::{has_failed, runs};
 use super::why::Query;
 use crate::service::pre_deploy;
+use crate::service::rollout::{self, Since};
+use crate::slot::condition::{has_failed, runs};
 use slot::Judged;
 
 /// State of a service.

@@ -26,9 +26,9 @@ use swarm_types::task::Task;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
-pub(crate) use self::remedy::quoted;
 use super::verdict::{Verdict, judge};
 use crate::control::{Denied, resolve};
+use crate::shell::quoted;
 use crate::store::View;
 
 /// Most tasks, groups of tasks or services with findings of their own in one answer, and most details of one finding.
@@ -111,7 +111,7 @@ impl fmt::Display for Action {
         match self {
             Action::Command(arguments) => {
                 f.write_str("swarmctl")?;
-                arguments.iter().try_for_each(|word| write!(f, " {}", remedy::quoted(word)))
+                arguments.iter().try_for_each(|word| write!(f, " {}", quoted(word)))
             }
             Action::Instruction(text) => f.write_str(text),
         }

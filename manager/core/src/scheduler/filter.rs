@@ -21,6 +21,7 @@ use swarm_types::task::resources::{NANO_CPU, Resources};
 use super::needs::Needs;
 use super::node_info::NodeInfo;
 use crate::image::outdated_tag::is_outdated;
+use crate::task::rules::{broken_constraint, runs_on};
 
 /// Reason why a task may not run on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,18 +180,11 @@ pub fn resources(spec: &TaskSpec, free: Resources) -> Option<FilterReason> {
 
 /// Checks the constraints and the platform. Depends only on the spec and the node.
 pub fn placement(spec: &TaskSpec, node: &Node) -> Option<FilterReason> {
-    let placement = &spec.placement;
-    if let Some(broken) = placement.constraints.iter().find(|c| !c.matches(node)) {
-        return Some(FilterReason::Constraint(broken.clone()));
+    match broken_constraint(spec, node) {
+        Some(broken) => Some(FilterReason::Constraint(broken.clone())),
+        None if runs_on(spec, node) => None,
+        None => Some(FilterReason::Platform(node.description.platform.clone())),
     }
-    let platform = &node.description.platform;
-    let runs = placement.platforms.is_empty() || placement.platforms.iter().any(|p| p.runs_on(platform));
-    (!runs).then(|| FilterReason::Platform(platform.clone()))
-}
-
-/// True if the constraints and the platform fit.
-pub fn fits_forever(spec: &TaskSpec, node: &Node) -> bool {
-    placement(spec, node).is_none()
 }
 
 /// Checks that no other task on the node uses the host ports.

@@ -41,9 +41,10 @@ use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency::Waiting;
-use crate::service::release;
-use crate::slot::succession::{self, may_be_needless};
+use crate::service::template;
+use crate::slot::succession::may_be_needless;
 use crate::store::{Event, Object, View};
+use crate::task::rules::starts_first;
 use crate::volume::control::note_nodes;
 use crate::volume::directory::survey;
 use filter::{Kind, Summary, check};
@@ -360,7 +361,7 @@ impl Scheduler {
         else {
             return self.place_equal(plan, ctx, key);
         };
-        if succession::starts_first(plan, &old) {
+        if starts_first(plan, &old) {
             // Tasks that are about to stop must not push their successors to nodes that have a replica already.
             let others =
                 overlapped.entry(key.service).or_insert_with(|| overlapped_tasks(plan, &key.service));
@@ -383,7 +384,7 @@ impl Scheduler {
         let Some(group) = self.waiting.get_mut(&key) else { return true };
         if let Some(service) = plan.service(&key.service).cloned() {
             self.dependent.add(&service, key);
-            group.unmet = release::hold(plan, &service, group.template(key)).unwrap_or_default();
+            group.unmet = template::hold(plan, &service, group.template(key)).unwrap_or_default();
             if !group.unmet.is_empty() {
                 group.blocked = None;
                 self.changed.insert(key);
@@ -457,7 +458,7 @@ impl Scheduler {
             let Some(task) = plan.task(&id).filter(|t| waits(t)).cloned() else { continue };
             if let Some(service) = plan.service(&task.service).cloned() {
                 self.dependent_on.add(&service, node);
-                if let Some(why) = release::hold(plan, &service, task.template()) {
+                if let Some(why) = template::hold(plan, &service, task.template()) {
                     set_wait_reason(plan, &task, TaskReason::WaitsForService, &why);
                     continue;
                 }

@@ -16,9 +16,9 @@ use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::filter::fits_forever;
 use crate::slot::state::{Slot, key_of};
 use crate::store::View;
+use crate::task::rules::fits_forever;
 
 /// Time after the return of the first node for which the others are expected.
 const WAIT: Duration = Duration::from_secs(30);

@@ -12,12 +12,12 @@ use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
 
-use crate::control::history;
-use crate::monitoring::rollout;
-use crate::service::update::trial::proof;
+use crate::service::rollout;
+use crate::service::versions;
 use crate::service::{pre_deploy, release};
 use crate::slot::proof::{Monitor, is_broken};
 use crate::slot::state as slot;
+use crate::slot::trial::proof;
 use crate::store::View;
 use crate::task::dirty::is_dirty;
 
@@ -150,7 +150,7 @@ fn trial(service: &Service, template: &TaskSpec) -> Trial {
         // A restart proves nothing, and does not shorten a trial.
         return if service.is_unproven { service.release.unwrap_or_default().trial } else { Trial::Waived };
     }
-    if history::has_worked(service, template) { Trial::Waived } else { Trial::Due }
+    if versions::has_worked(service, template) { Trial::Waived } else { Trial::Due }
 }
 
 /// True if a change of the scale leaves the update paused, because it would stop healthy tasks if it resumed.

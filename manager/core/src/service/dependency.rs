@@ -13,8 +13,8 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
-use crate::control::history;
 use crate::node::absence::is_away;
+use crate::service::versions;
 use crate::store::{Event, Object, View};
 use crate::task::dirty::is_dirty;
 use crate::task::rules::has_succeeded;
@@ -34,7 +34,7 @@ pub(crate) fn open<'a>(
     let is_release = |task: &TaskSpec| task.is_same_release(&spec.task);
     let versions = service.versions.iter().filter(|version| is_release(&version.spec.task));
     let deploys = Deploys {
-        latest_began_at: history::first_at(service, is_release),
+        latest_began_at: versions::first_at(service, is_release),
         all: versions.map(|version| version.at).collect(),
     };
     spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, since, &deploys))
@@ -57,7 +57,7 @@ impl Deploys {
 /// Returns how a service has lost the version that it had at a time, as text that follows its name. None if it has that
 /// version or a later one.
 pub(crate) fn withdrawal(service: &Service, since: Timestamp) -> Option<&'static str> {
-    let versions = history::complete(service);
+    let versions = versions::complete(service);
     let count = versions.iter().take_while(|version| version.at <= since).count();
     let (needed, earlier) = versions[..count].split_last()?;
     let had_failed =
@@ -122,7 +122,7 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Depl
             }
             // Old tasks suffice if the update that has stopped belongs to an earlier deploy.
             let is_earlier = other.update_status.is_some()
-                && deploys.follow(history::first_at(other, |task| *task == *other.spec.task));
+                && deploys.follow(versions::first_at(other, |task| *task == *other.spec.task));
             is_earlier && !is_changing(other) && serving.next().is_some()
                 || other.proven_spec().is_none() && current().any(|task| runs(task) || has_run(task))
         }

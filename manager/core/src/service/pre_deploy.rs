@@ -28,7 +28,8 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency;
 use crate::service::pre_deploy::control::{abandon, release};
-use crate::stack::{staging, writer};
+use crate::service::template;
+use crate::stack::staging;
 use crate::store::{Event, Object, View};
 
 /// The control loop. Services have a run only for a short time, so it checks all of them in each pass.
@@ -213,7 +214,7 @@ fn obstacle(view: &View, service: &Service, pending: &PendingRelease) -> Option<
         return Some("the pre-deploy step is waiting for an earlier step to finish".into());
     }
     if let Some(earlier) = service.earlier_writers.first() {
-        return Some(format!("the pre-deploy step {}", writer::words(earlier)));
+        return Some(format!("the pre-deploy step {}", template::waits_for(earlier)));
     }
     let open = dependency::open(view, service, &pending.spec, pending.run.since).next()?;
     Some(format!("the pre-deploy step {}", dependency::words(open)))

@@ -1,9 +1,9 @@
-//! Release: records whether the template of a service is held and whether it has worked, and chooses that of each new task.
+//! Release: records whether the template of a service is held and whether it has worked.
 //!
 //! Reads:   a service, its tasks, the services that it depends on.
 //! Writes:  Service.release, Service.is_unproven, the numbers of releases.
 //! Never:   takes a record back because tasks have crashed or were scaled away.
-//! Start:   [`template`], [`settle`].
+//! Start:   [`settle`], [`number`].
 //!
 //! A new release is held until its dependencies are ready, and unproven until it has passed the monitoring period. Commands
 //! begin both states, and the update loop ends them.
@@ -11,38 +11,21 @@
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
-use swarm_types::node::Node;
-use swarm_types::service::release::{Release, Template};
+use swarm_types::service::release::Release;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use super::dependency;
-use crate::control::history;
+use super::template::has_started;
 use crate::control_loop::Wake;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::scheduler::filter::fits_forever;
+use crate::service::versions;
 use crate::slot::proof::{self, Monitor};
 use crate::slot::state::{self as slot, Slot};
-use crate::stack::writer;
-use crate::store::{Draft, SlotKey, View};
+use crate::store::{Draft, View};
 use crate::task::dirty::is_dirty;
-
-/// Purpose of a new task.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Purpose<'a> {
-    /// The rollout has reached its slot.
-    Rollout,
-    /// It replaces this task, which has ended or must leave its node.
-    Replace(&'a Task),
-    /// It belongs to the same scheduled run as this task.
-    Join(&'a Task),
-    /// It fills a slot without a task.
-    Fill,
-    /// It belongs to the [`held_run`] of a job.
-    Finish,
-}
 
 /// Numbers the templates of a changed service. One that the service or one of its tasks has had keeps its number, so that a
 /// return to it replaces no task that still has it.
@@ -68,80 +51,6 @@ pub(crate) fn number(draft: &mut Draft, id: &ServiceId) {
     if (release_number, previous_release_number) != (new.release_number, new.previous_release_number) {
         draft.put_service(Service { release_number, previous_release_number, ..Service::clone(new) });
     }
-}
-
-/// Returns the template of a new task.
-pub(crate) fn template<'a>(
-    view: &View,
-    service: &'a Service,
-    key: SlotKey,
-    purpose: Purpose<'a>,
-) -> Template<'a> {
-    let is_blocked = || service.is_paused() || dependency::not_ready(view, service).is_some();
-    let earlier = match purpose {
-        Purpose::Rollout => None,
-        Purpose::Join(other) => Some(other.template()),
-        Purpose::Finish => fallback(view, service),
-        Purpose::Replace(old) => {
-            // A scheduled job has no rollout, so its next attempt gets a correction.
-            let is_retry = service.is_scheduled() && !old.is_live();
-            (is_dirty(view, old, service) && !is_retry || is_blocked()).then_some(old.template())
-        }
-        // With the earlier template, the new run of a job would repeat finished work.
-        Purpose::Fill if service.spec.mode.is_job() && !service.is_scheduled() => None,
-        Purpose::Fill => fallback(view, service).filter(|earlier| {
-            let spec = earlier.spec;
-            // The slot of a global service is empty while its node is drained or reboots.
-            let is_unreached = || {
-                key.slot == 0
-                    && !service.is_scheduled()
-                    && Slot::read(view, &service.id, key)
-                        .newest()
-                        .is_some_and(|last| last.template().matches(*earlier))
-            };
-            // A drained node may take only the present template. The task would be stopped and created without end.
-            let takes =
-                |node: &Node| node.takes(&spec.container) || !node.takes(&service.spec.task.container);
-            view.node(&key.node).is_none_or(|node| fits_forever(spec, node) && takes(node))
-                && (is_blocked() || is_unreached())
-        }),
-    };
-    earlier.unwrap_or(service.template())
-}
-
-/// Returns the last template that worked, if new tasks may get it.
-fn fallback<'a>(view: &View, service: &'a Service) -> Option<Template<'a>> {
-    let template = service.proven_template().filter(|template| template.version != 0)?;
-    history::missing(view, service.proven_spec()?).is_empty().then_some(template)
-}
-
-/// Returns the version of the run that a job continues while its next one is held.
-pub(crate) fn held_run(view: &View, service: &Service) -> Option<u64> {
-    let version = service.held_since().and_then(|_| fallback(view, service))?.version;
-    // A template that only had scheduled runs has none to continue.
-    view.tasks_of_service(&service.id)
-        .any(|task| task.spec_version == version && task.run.is_zero())
-        .then_some(version)
-}
-
-/// Returns the reason why tasks with this template may not start yet; none if they may.
-pub(crate) fn hold(view: &View, service: &Service, template: Template<'_>) -> Option<String> {
-    let why = service
-        .earlier_writers
-        .first()
-        .map(writer::words)
-        .or_else(|| dependency::not_ready(view, service))?;
-    let is_proven = service.proven_template().is_some_and(|proven| proven.matches(template));
-    (!is_proven && !has_started(view, service, template)).then_some(why)
-}
-
-/// True if a task has run with the template. For a job, each version is another run.
-pub(super) fn has_started(view: &View, service: &Service, template: Template<'_>) -> bool {
-    view.tasks_of_service(&service.id).any(|task| {
-        let has_run = !task.status.running_since.is_zero();
-        let continues = !template.spec.job && task.is_wanted() && task.template().matches(template);
-        has_run && (task.spec_version == template.version || continues)
-    })
 }
 
 /// Lets the template wait for the versions that the dependencies of the service have at this time.
@@ -206,7 +115,7 @@ pub(super) fn adopt(view: &View, service: &mut Service) {
     let fallback_version = old.map_or(0, |task| task.spec_version);
     let is_first_start = tasks().next().is_some() && tasks().all(|task| task.status.running_since.is_zero());
     let may_wait = state == Some(UpdateState::Updating) || state.is_none() && (is_unproven || is_first_start);
-    let since = history::first_at(service, |task| task.is_same_release(&service.spec.task));
+    let since = versions::first_at(service, |task| task.is_same_release(&service.spec.task));
     (service.is_unproven, service.release) =
         (is_unproven, Some(Release { fallback_version, ..Release::default() }));
     if may_wait {

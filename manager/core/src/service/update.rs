@@ -43,6 +43,7 @@ use crate::reason::Reason;
 use crate::scheduler::feasibility::no_room_for;
 use crate::service::dependency::{self, Waiting};
 use crate::service::release;
+use crate::service::template;
 use crate::slot::state::key_of;
 use crate::slot::{self, Budget, Cause, Pause, Urgency, proof};
 use crate::store::{Event, Object, View};
@@ -235,8 +236,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     if progress.is_done() {
         let status = ended(&service, &progress, started, ctx.now);
         // Failures within the allowed ratio do not count. Without any task, nothing is known.
-        let has_run =
-            release::has_started(plan, &service, service.template()) && !proof::is_unfinished(plan, &service);
+        let has_run = template::has_started(plan, &service, service.template())
+            && !proof::is_unfinished(plan, &service);
         let is_unproven =
             service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);
         put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);

@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::job;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::release::{self, Purpose};
+use crate::service::template::{self, Purpose};
 use crate::store::{Draft, SlotKey, View};
 use crate::task::dirty::is_dirty;
 use crate::task::rules::Unfit;
@@ -222,7 +222,7 @@ fn new_task(
     start: Start,
     ctx: &mut Context<'_>,
 ) -> Task {
-    let template = release::template(view, service, key, purpose);
+    let template = template::choose(view, service, key, purpose);
     let (desired_state, start_after) = match start {
         Start::Now => (TaskState::Running, Timestamp::ZERO),
         Start::After(at) => (TaskState::Ready, at),

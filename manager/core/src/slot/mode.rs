@@ -16,9 +16,9 @@ use swarm_types::time::Timestamp;
 
 use super::state::{Slot, numbered};
 use crate::node::absence::is_lost;
-use crate::scheduler::filter;
 use crate::slot::proof::{Monitor, is_broken};
 use crate::store::View;
+use crate::task::rules::fits_forever;
 
 /// Returns the slot numbers from 1 on that are not active, lowest first.
 pub fn lowest_free(active: &BTreeSet<u64>) -> impl Iterator<Item = u64> {
@@ -72,7 +72,7 @@ pub fn surplus(
 
 /// True if a task of a global service may start on the node. An existing one may stay longer: see `departure.rs`.
 pub fn belongs_on(service: &Service, node: &Node) -> bool {
-    node.takes(&service.spec.task.container) && filter::fits_forever(&service.spec.task, node)
+    node.takes(&service.spec.task.container) && fits_forever(&service.spec.task, node)
 }
 
 #[cfg(test)]

@@ -25,14 +25,15 @@ use super::action::Start;
 use super::budget::Claim;
 use super::proof::may_fit_elsewhere;
 use super::state::{Handover, Slot, Stage, State, Why, continues, ended_by_itself, key_of};
-use super::succession::{has_room, may_overlap, starts_first};
+use super::succession::{has_room, may_overlap};
 use super::{Cause, Urgency, backoff};
 use crate::node::absence::{is_away, is_lost};
 use crate::reason::Reason;
-use crate::scheduler::filter::fits_forever;
-use crate::service::release::{self, Purpose};
+use crate::service::template::{self, Purpose};
 use crate::store::{SlotKey, View};
 use crate::task::dirty::is_dirty;
+use crate::task::rules::fits_forever;
+use crate::task::rules::starts_first;
 use crate::task::rules::{Decision, Unfit, decide, unfit};
 use crate::volume::standby::failover::has_failed_over;
 
@@ -259,7 +260,7 @@ impl Situation<'_> {
 
     /// Returns the counter with which a task is restarted. The attempts of one release do not count against another.
     fn carry_over(&self, service: &Service, task: &Task, attempt: Attempt) -> Attempt {
-        let next = release::template(self.view, service, key_of(task), Purpose::Replace(task));
+        let next = template::choose(self.view, service, key_of(task), Purpose::Replace(task));
         let is_corrected = next.version != task.spec_version && is_dirty(self.view, task, service);
         match task.status.state {
             _ if is_corrected => Attempt::default(),

@@ -19,13 +19,13 @@ use swarm_types::task::reason::Wait;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
+use super::trial;
 use crate::node::absence::is_lost;
-use crate::scheduler::filter;
 use crate::service::dependency;
-use crate::service::update::trial;
 use crate::slot::state::{Slot, ended_by_itself, of_service};
 use crate::store::View;
 use crate::task::dirty::is_dirty;
+use crate::task::rules::fits_forever;
 use crate::task::rules::{has_succeeded, policy, waits_for_period};
 
 /// Most nodes that are tried without a delay when the bind-mounted folder of a task is missing.
@@ -94,7 +94,7 @@ pub(super) fn may_fit_elsewhere(view: &View, slot: &Slot, task: &Task) -> bool {
         return false;
     }
     let tried: BTreeSet<NodeId> = slot.tasks.iter().filter(|t| t.lacks_folder()).map(|t| t.node).collect();
-    let fits = |node: &&Arc<Node>| node.takes_tasks() && filter::fits_forever(&task.spec, node);
+    let fits = |node: &&Arc<Node>| node.takes_tasks() && fits_forever(&task.spec, node);
     // The history may be shorter than the list of nodes, and the scheduler may have reasons to leave one out.
     let tries = task.attempt.rejections as usize + 1;
     tried.len() < MOST_TRIED

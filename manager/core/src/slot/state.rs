@@ -221,6 +221,11 @@ pub(crate) fn is_done(task: &Task) -> bool {
     has_succeeded(task) && task.desired_state < TaskState::Remove
 }
 
+/// True if the task has been reported as running, and has not ended.
+pub(crate) fn runs(task: &Task) -> bool {
+    task.status.state == TaskState::Running
+}
+
 fn is_spent(task: &Task) -> bool {
     if task.desired_state != TaskState::Shutdown {
         return false;
@@ -266,7 +271,7 @@ mod tests {
         use TaskState::{Complete, Failed, Remove, Running, Shutdown};
         for (desired, state, condition, active) in [
             (Running, Running, Any, true),
-            (Running, Failed, Any, true), // The restart loop replaces it.
+            (Running, Failed, Any, true), // It is about to be replaced.
             (Shutdown, Failed, Any, false),
             (Shutdown, Failed, Never, true),
             (Shutdown, Complete, OnFailure, true),

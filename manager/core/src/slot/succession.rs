@@ -7,13 +7,12 @@
 
 use swarm_types::node::NodeState;
 use swarm_types::task::Task;
-use swarm_types::task::policy::UpdateOrder;
 use swarm_types::task::state::TaskState;
 
 use crate::node::absence::is_lost;
 use crate::scheduler::feasibility::has_room_for;
 use crate::store::View;
-use crate::task::rules::policy;
+use crate::task::rules::starts_first;
 
 /// True if the task and its reliever may run at the same time: the task is lost, and the reliever ready to take over, or
 /// the update order allows it, and their node has room for both.
@@ -23,11 +22,6 @@ pub(super) fn may_overlap(view: &View, task: &Task, reliever: &Task) -> bool {
     // On the same node, it is back.
     let takes_over = is_lost(task) && is_prepared && reliever.node != task.node;
     takes_over || (starts_first(view, task) && has_room_beside(view, task, reliever))
-}
-
-/// True if the service lets two tasks run in a slot for a moment during an update.
-pub(crate) fn starts_first(view: &View, task: &Task) -> bool {
-    view.service(&task.service).is_some_and(|service| policy(service).order == UpdateOrder::StartFirst)
 }
 
 /// True if the task is a reliever, and the node of the old task has returned but not reported on it yet. The reliever gets

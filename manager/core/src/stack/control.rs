@@ -10,7 +10,8 @@ use swarm_types::stack::{Declarations, DeployState, RemovedService, Stack};
 use super::{last_deploy, record, record_of, removal, services_of, staging, writer};
 use crate::context::Context;
 use crate::control::apply::{self, Applied, Command, NamedNetworks, Safeguards};
-use crate::control::{Denied, history, resolve};
+use crate::control::{Denied, resolve};
+use crate::service::versions;
 use crate::store::{Draft, View};
 
 /// Commands, and their meaning for a stack.
@@ -130,7 +131,7 @@ fn roll_back(
     let Some(point) = &mut stack.return_point else { return Ok(applied) };
     point.services.retain(|one| draft.service_by_name(&one.spec.annotations.name).is_none());
     // The commands of an API client may stop short of the return point.
-    let numbers = services_of(draft, &stack.name).map(|service| history::requested(service).revision());
+    let numbers = services_of(draft, &stack.name).map(|service| versions::requested(service).revision());
     let reached = numbers.fold(point.deploy, u64::max);
     for deploy in
         stack.deploys.iter_mut().filter(|one| one.number > reached && one.state != DeployState::Undone)

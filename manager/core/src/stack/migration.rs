@@ -20,7 +20,8 @@ use swarm_types::time::Timestamp;
 use super::unrecorded::{self, Pruned};
 use super::{is_in, record_of};
 use crate::context::Context;
-use crate::control::{Denied, data, history, network};
+use crate::control::{Denied, data, network};
+use crate::service::versions;
 use crate::store::{Draft, View};
 
 /// First cluster version at which no leader can have left such a stack.
@@ -113,7 +114,7 @@ fn is_needed(stack: &Stack, spec: &NetworkSpec) -> bool {
 /// Returns the last deploy of a stack. One that has not clearly worked is running, so that the leader's loop judges it.
 fn last_deploy(view: &View, stack: &Stack, number: u64) -> Deploy {
     let services = unrecorded::judged_services(view, &stack.name);
-    let is_requested = |service: &Service| history::requested(service).revision() == number;
+    let is_requested = |service: &Service| versions::requested(service).revision() == number;
     let is_withdrawn =
         |service: &Service| service.withdrawn_spec().is_some_and(|spec| spec.revision() == number);
     let changed = Vec::from_iter(services.iter().filter(|one| is_requested(one) || is_withdrawn(one)));
@@ -133,7 +134,7 @@ fn last_deploy(view: &View, stack: &Stack, number: u64) -> Deploy {
             id: service.id,
             name: service.spec.annotations.name.clone(),
             version: service.versions.last().map_or(0, |version| version.number),
-            image: without_digest(&history::requested(service).task.container.image).to_owned(),
+            image: without_digest(&versions::requested(service).task.container.image).to_owned(),
             is_changed,
             has_succeeded: !is_changed || is_requested(service) && has_worked(service),
         }

@@ -11,8 +11,8 @@ use swarm_types::stack::{Deploy, DeployState, DeployedService};
 use swarm_types::time::Timestamp;
 
 use super::is_in;
-use crate::control::history;
-use crate::monitoring::rollout::{self, Since};
+use crate::service::rollout::{self, Since};
+use crate::service::versions;
 use crate::store::View;
 
 /// A deploy with its results so far.
@@ -94,7 +94,7 @@ fn of_service(
 }
 
 fn is_withdrawn(deploy: &Deploy, member: &DeployedService, service: &Service) -> bool {
-    member.is_changed && history::requested(service).revision() != deploy.number
+    member.is_changed && versions::requested(service).revision() != deploy.number
 }
 
 /// True if all services have the versions of a deploy, and these have worked. It may have failed all the same, for example
@@ -102,7 +102,7 @@ fn is_withdrawn(deploy: &Deploy, member: &DeployedService, service: &Service) ->
 pub(super) fn has_worked(view: &View, deploy: &Deploy) -> bool {
     let works = |member: &DeployedService| {
         view.service(&member.id).is_none_or(|service| {
-            let versions = history::list(view, service);
+            let versions = versions::list(view, service);
             !is_withdrawn(deploy, member, service) && versions.last().is_some_and(|last| !last.is_unproven)
         })
     };

@@ -21,8 +21,9 @@ use swarm_types::volume::snapshot::DeploySnapshot;
 
 use super::control::Intent;
 use super::{is_in, outcome, record_of, services_of, unrecorded};
+use crate::control::Denied;
 use crate::control::apply::{Command, spec_of};
-use crate::control::{Denied, history};
+use crate::service::versions;
 use crate::store::{Change, Draft, View};
 use crate::volume::stack_data::replaces_tasks;
 
@@ -98,7 +99,7 @@ pub(super) fn complete(draft: &Draft, stack: &mut Stack, intent: &Intent) -> Res
     let services: Vec<&Arc<Service>> =
         intent.services.iter().map(own).collect::<Option<_>>().ok_or(Denied::OutOfSequence)?;
     let member = |service: &Arc<Service>| {
-        let spec = history::requested(service);
+        let spec = versions::requested(service);
         DeployedService {
             id: service.id,
             name: spec.annotations.name.clone(),
@@ -138,7 +139,7 @@ pub(super) fn note_removal(before: &View, stack: &mut Stack, removal: Removal) {
 /// Returns a service as it was after the deploy `good`; none if it did not run then. `number`: the deploy that removes it.
 fn as_at(view: &View, id: &ServiceId, good: u64, number: u64) -> Option<RemovedService> {
     let stored = view.service(id).filter(|service| !service.is_unreleased())?;
-    let service = Service { versions: history::list(view, stored), ..Service::clone(stored) };
+    let service = Service { versions: versions::list(view, stored), ..Service::clone(stored) };
     let spec = match service.spec.revision() <= good {
         true => &service.spec,
         false if service.is_newer_than(good) => return None,
@@ -193,7 +194,7 @@ pub(crate) fn sign(draft: &mut Draft, author: &Author) {
         }
         for member in &mut deploy.services {
             let versions =
-                draft.service(&member.id).map(|service| history::complete(service)).unwrap_or_default();
+                draft.service(&member.id).map(|service| versions::complete(service)).unwrap_or_default();
             member.version = versions.last().map_or(0, |version| version.number);
         }
         draft.put_stack(stack);

@@ -12,7 +12,7 @@ use swarm_types::stack::{RemovedService, ReturnPoint, Stack, unrecorded};
 use swarm_types::volume::Volume;
 
 use super::services_of;
-use crate::control::history;
+use crate::service::versions;
 use crate::store::View;
 
 /// Removals of a deploy that no service shows.
@@ -32,7 +32,7 @@ pub(super) fn last_deploy(view: &View, stack: &str) -> u64 {
 /// Returns the services of a stack, each with the results of its versions.
 pub(super) fn judged_services(view: &View, stack: &str) -> Vec<Service> {
     let judged =
-        |stored: &Arc<Service>| Service { versions: history::list(view, stored), ..Service::clone(stored) };
+        |stored: &Arc<Service>| Service { versions: versions::list(view, stored), ..Service::clone(stored) };
     services_of(view, stack).map(judged).collect()
 }
 

@@ -139,8 +139,3 @@ pub(super) fn is_writing(view: &View, writer: &EarlierWriter) -> bool {
     let mut tasks = steps.iter().chain([&writer.service]).flat_map(|id| view.tasks_of_service(id));
     tasks.any(|task| is_alive(view, task) && writes_to(&task.spec, &task.service_annotations, &writer.place))
 }
-
-/// Returns what a service waits for, as text that follows its name.
-pub(crate) fn words(writer: &EarlierWriter) -> String {
-    format!("waits for service {} to stop writing to {}", writer.name, writer.place)
-}

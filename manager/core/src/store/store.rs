@@ -167,7 +167,7 @@ fn open_once(view: &View, service: &Service) -> Result<(), Refused> {
     if let Some(domain) = domains.find(|domain| view.other_with_domain(&service.id, domain).is_some()) {
         return Err(Refused::DomainTaken(domain.name.clone()));
     }
-    if let Some((name, _)) = crate::web::shared_name(view, &service.id, &service.spec) {
+    if let Some((name, _)) = crate::store::web_interface::shared_name(view, &service.id, &service.spec) {
         return Err(Refused::DomainTaken(name.to_owned()));
     }
     let before = view.service(&service.id);

@@ -10,13 +10,15 @@ use std::time::Duration;
 
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::{Service, UpdateState};
-use swarm_types::task::policy::{RestartCondition, RestartPolicy, UpdatePolicy};
+use swarm_types::task::placement::Constraint;
+use swarm_types::task::policy::{RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Attempt, Task};
+use swarm_types::task::{Attempt, Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
 use crate::node::absence::{NODE_DOWN, SHUTTING_DOWN, has_left};
 use crate::reason::Reason;
+use crate::store::View;
 
 /// Reason why a task may not stay on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,13 +95,29 @@ pub fn unfit(task: &Task, node: Option<&Node>) -> Option<Unfit> {
         Some(Unfit::ShuttingDown)
     } else if node.spec.availability == Availability::Drain && !task.spec.container.is_web_interface() {
         Some(Unfit::Drained)
-    } else if !task.spec.placement.constraints.iter().all(|c| c.matches(node)) {
+    } else if broken_constraint(&task.spec, node).is_some() {
         Some(Unfit::Constraints)
     } else if has_closed_port(task) {
         Some(Unfit::ClosedPort)
     } else {
         None
     }
+}
+
+/// Returns the first constraint of the spec that the node does not meet.
+pub(crate) fn broken_constraint<'a>(spec: &'a TaskSpec, node: &Node) -> Option<&'a Constraint> {
+    spec.placement.constraints.iter().find(|constraint| !constraint.matches(node))
+}
+
+/// True if the image of the spec exists for the platform of the node.
+pub(crate) fn runs_on(spec: &TaskSpec, node: &Node) -> bool {
+    let platforms = &spec.placement.platforms;
+    platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&node.description.platform))
+}
+
+/// True if the constraints and the platform fit. No other task can change that.
+pub fn fits_forever(spec: &TaskSpec, node: &Node) -> bool {
+    broken_constraint(spec, node).is_none() && runs_on(spec, node)
 }
 
 /// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
@@ -116,6 +134,11 @@ pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
         Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback_policy(),
         _ => &service.spec.update,
     }
+}
+
+/// True if the service lets two tasks run in a slot for a moment during an update.
+pub(crate) fn starts_first(view: &View, task: &Task) -> bool {
+    view.service(&task.service).is_some_and(|service| policy(service).order == UpdateOrder::StartFirst)
 }
 
 /// Consequence of the end of a task.

@@ -12,8 +12,8 @@ use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::volume::{Owner, volumes};
 
-use crate::monitoring::why::quoted;
 use crate::scheduler::feasibility::no_room_for;
+use crate::shell::quoted;
 use crate::store::{Draft, View};
 
 /// Returns the steps by which a service gets to a node that its constraints exclude. They work with any update policy.

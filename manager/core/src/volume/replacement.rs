@@ -18,7 +18,7 @@ use swarm_types::volume::directory::{MAX_SLOT, PathReport};
 
 use super::directory::may_have_changed;
 use crate::control::Denied;
-use crate::monitoring::why::quoted;
+use crate::shell::quoted;
 use crate::store::{Draft, View};
 pub use place::Place;
 use place::{Contents, Site};

@@ -14,6 +14,7 @@ use swarm_types::service::Service;
 use swarm_types::web::{own_host, without_port};
 
 use crate::store::View;
+use crate::store::web_interface;
 
 /// The value of [`WebAccess::site`](swarm_types::web::WebAccess::site).
 pub(super) struct Site<'a> {
@@ -40,8 +41,8 @@ impl fmt::Display for Site<'_> {
 
 /// Returns the site of the stored logins.
 pub(super) fn stored(view: &View) -> Option<Site<'_>> {
-    let (service, names) = view.cluster()?.web.site.split_once(' ')?;
-    Some(Site { service: service.parse().ok()?, names: names.split_whitespace().collect() })
+    let (service, names) = web_interface::site(view)?;
+    Some(Site { service, names: names.split_whitespace().collect() })
 }
 
 /// True if the stored logins count: the service has all of their names, or has lost its domain and nothing serves that instead.

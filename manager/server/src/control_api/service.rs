@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use swarm_manager_core::allocator::demand;
 use swarm_manager_core::control::admission::change_warnings;
-use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
+use swarm_manager_core::service::rollout::{self, Since};
 use swarm_manager_core::store::{Draft, View};
 use swarm_manager_core::{control, job, volume};
 use swarm_proto::stamps;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::service::rollout::{self, Since};
 use swarm_manager_core::service::update::trial;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;

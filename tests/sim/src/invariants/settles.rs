@@ -15,9 +15,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarm_manager_core::monitoring::rollout::{self, Since};
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::service::dependency;
+use swarm_manager_core::service::rollout::{self, Since};
 use swarm_manager_core::slot::{mode, state::Slot};
 use swarm_manager_core::store::{SlotKey, View};
 use swarm_manager_raft::MemberRole;

@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
-use swarm_manager_core::scheduler::filter::fits_forever;
 use swarm_manager_core::slot::state::{Slot, key_of};
 use swarm_manager_core::store::View;
+use swarm_manager_core::task::rules::fits_forever;
 use swarm_manager_core::task::rules::{has_succeeded, unfit};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;

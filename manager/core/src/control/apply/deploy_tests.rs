@@ -13,7 +13,7 @@ use swarm_types::testing;
 
 use super::*;
 use crate::allocator::subnet;
-use crate::monitoring::rollout::{self, Since};
+use crate::service::rollout::{self, Since};
 use crate::store::Object;
 use crate::testbed::Testbed;
 

@@ -4,7 +4,9 @@ use swarm_types::data::{Content, DataKind, DataReference, DataSpec};
 use swarm_types::id::{IdSource, Seed};
 use swarm_types::meta::{Annotations, Labels};
 use swarm_types::service::pre_deploy::PreDeploy;
+use swarm_types::service::{UpdateState, UpdateStatus};
 use swarm_types::testing;
+use swarm_types::time::Timestamp;
 
 use super::*;
 use crate::context::Context;
@@ -12,6 +14,7 @@ use crate::control::{data, service};
 use crate::control_loop::ControlLoop;
 use crate::plan::Plan;
 use crate::service::pre_deploy;
+use crate::service::versions::missing;
 use crate::store::{KeptVersions, Object, Store, Transaction};
 use crate::task::reaper::Reaper;
 

@@ -8,7 +8,7 @@ use swarm_types::task::policy::{RestartCondition, RestartPolicy};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing::service;
 
-use crate::monitoring::rollout::{self, Since};
+use crate::service::rollout::{self, Since};
 use crate::testbed::Testbed;
 
 fn job(completions: u64, concurrent: u64) -> ServiceSpec {

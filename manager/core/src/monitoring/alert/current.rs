@@ -13,6 +13,7 @@ use swarm_types::id::ServiceId;
 
 use super::{Measured, Watcher, remedy, rule};
 use crate::control::alert::listed;
+use crate::control::alert::subject::is_of_verdict;
 use crate::monitoring::verdict::judge;
 use crate::monitoring::why::Query;
 
@@ -47,7 +48,7 @@ pub fn current(
 ) -> Current {
     let mut alerts = listed(query.view).unwrap_or_default();
     if without_verdicts {
-        alerts.all.retain(|key, _| !rule::is_of_verdict(key.kind));
+        alerts.all.retain(|key, _| !is_of_verdict(key.kind));
         for problems in measured.network_problems.values_mut() {
             problems.retain(|problem| !query.problems.contains(problem));
         }
@@ -58,7 +59,7 @@ pub fn current(
     let found = rule::all(query.view, &measured, &Watcher::default(), query.now);
     let text_now = |key: &AlertKey, alert: &Alert| {
         let text = found.get(key).map(|condition| condition.text.clone());
-        if !rule::is_of_verdict(key.kind) {
+        if !is_of_verdict(key.kind) {
             return match INSTANT.contains(&key.kind) && rule::is_judged(key, query.view, &measured) {
                 true => text,
                 false => (!calming.contains(key)).then(|| alert.text.clone()),

@@ -17,8 +17,8 @@ use swarm_types::time::Timestamp;
 use super::Measured;
 use super::rule::Condition;
 use super::service::{is_failure, is_recent};
-use crate::monitoring::slot::{self, Obstacle, Standing, classify};
 use crate::node::absence::{has_left, is_lost};
+use crate::slot::condition::{self, Obstacle, Standing, classify};
 use crate::slot::mode::belongs_on;
 use crate::slot::state::{Slot, of_service, on_node};
 use crate::store::View;
@@ -43,7 +43,7 @@ enum State {
 }
 
 fn is_finished(standing: Standing<'_>) -> bool {
-    matches!(standing.state, slot::State::Done | slot::State::Stopped)
+    matches!(standing.state, condition::State::Done | condition::State::Stopped)
 }
 
 /// Returns the number of tasks of a service that should run now, without those that have done their work.
@@ -72,7 +72,7 @@ fn state(view: &View, slot: &Slot, measured: &Measured) -> State {
         () if standing.is_served => State::Runs,
         () if slot.wanted().any(|task| measured.starting.contains_key(&task.id)) => State::Starts,
         () if is_finished(standing) => State::Finished,
-        () if standing.state == slot::State::Waits(Obstacle::Data) => State::Waits,
+        () if standing.state == condition::State::Waits(Obstacle::Data) => State::Waits,
         () if has_left_node(view, slot) => State::Left,
         () => State::Missing,
     }
@@ -169,8 +169,10 @@ fn reason(view: &View, service: &Service) -> String {
 fn of_job(view: &View, service: &Arc<Service>) -> Option<Condition> {
     let lacks = |slot: Slot| {
         let Standing { task, state, .. } = classify(view, &slot)?;
-        let is_stuck =
-            matches!(state, slot::State::Waits(Obstacle::Data | Obstacle::Node) | slot::State::Failed);
+        let is_stuck = matches!(
+            state,
+            condition::State::Waits(Obstacle::Data | Obstacle::Node) | condition::State::Failed
+        );
         (is_stuck && task.spec_version == service.spec_version).then(|| Arc::clone(task))
     };
     let lacking: Vec<Arc<Task>> = of_service(view, &service.id).filter_map(lacks).collect();

@@ -8,12 +8,11 @@
 //! Managers without a leader add their [`Gap`] to the messages of the election. So those that reach each other send one alert, and
 //! a manager that returns and is elected learns when the outage began.
 
+use crate::control::alert::SHORTEST_OUTAGE;
 use std::time::Duration;
 
 use swarm_types::time::Timestamp;
 
-/// Time without a leader from which it is an outage rather than an election.
-pub const SHORTEST: Duration = Duration::from_secs(30);
 /// Time that a manager has to send the alert before the next one tries.
 const TURN: Duration = Duration::from_secs(20);
 /// Managers that lost their leader within this time of each other lost the same one.
@@ -33,7 +32,8 @@ pub struct Gap {
 impl Gap {
     /// True if a manager is to send the alert. `rank`: number of managers that it reaches and that try before it.
     pub fn is_due(&self, rank: u32, now: Timestamp) -> bool {
-        !self.is_reported && now.since(self.since) >= SHORTEST.saturating_add(TURN.saturating_mul(rank))
+        !self.is_reported
+            && now.since(self.since) >= SHORTEST_OUTAGE.saturating_add(TURN.saturating_mul(rank))
     }
 }
 
@@ -64,7 +64,11 @@ impl OutageWatch {
     /// Records whether there is a leader. Returns the length of the outage that this ends.
     pub fn observe(&mut self, has_leader: bool, now: Timestamp) -> Option<Duration> {
         if has_leader {
-            return self.gap.take().map(|gap| now.since(gap.since)).filter(|length| *length >= SHORTEST);
+            return self
+                .gap
+                .take()
+                .map(|gap| now.since(gap.since))
+                .filter(|length| *length >= SHORTEST_OUTAGE);
         }
         self.gap.get_or_insert(Gap { since: now, is_exact: true, is_reported: false });
         None

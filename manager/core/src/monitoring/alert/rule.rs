@@ -81,28 +81,6 @@ pub(super) fn all(view: &View, measured: &Measured, watcher: &Watcher, now: Time
     found
 }
 
-/// True for the kinds of alerts that notify of what the verdict of a service shows.
-pub(super) fn is_of_verdict(kind: AlertKind) -> bool {
-    matches!(
-        kind,
-        AlertKind::TasksMissing
-            | AlertKind::TasksRestart
-            | AlertKind::OutOfMemory
-            | AlertKind::Unhealthy
-            | AlertKind::UpdateFailed
-            | AlertKind::WaitsForData
-            | AlertKind::RunFailed
-            | AlertKind::RunLate
-            | AlertKind::RunsSkipped
-    )
-}
-
-/// True if the alert is about a service that no longer exists.
-pub(crate) fn is_of_removed_service(key: &AlertKey, view: &View) -> bool {
-    (is_of_verdict(key.kind) || key.kind == AlertKind::ServerErrors)
-        && view.service(&ServiceId::new(&key.subject)).is_none()
-}
-
 /// True if it is known whether the condition is met: a machine that does not answer has not got more room on its disk.
 pub(super) fn is_judged(key: &AlertKey, view: &View, measured: &Measured) -> bool {
     match key.kind {

@@ -17,7 +17,7 @@ use swarm_types::time::Timestamp;
 
 use super::rule::Add;
 use super::{Measured, Watcher};
-use crate::monitoring::slot::has_failed;
+use crate::slot::condition::has_failed;
 use crate::store::View;
 
 /// Time in which ended tasks count, and number of them that is too many.

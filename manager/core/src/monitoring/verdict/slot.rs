@@ -18,14 +18,14 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::Problem;
-use crate::monitoring::alert::data;
-use crate::monitoring::slot::{
+use crate::monitoring::why::{Query, task_name};
+use crate::slot::condition::{
     Obstacle, Standing, State, classify, has_failed, is_any_stopping, runs, serves,
 };
-use crate::monitoring::why::{Query, task_name};
 use crate::slot::mode::belongs_on;
 use crate::slot::state::{self as slot, Slot};
 use crate::store::View;
+use crate::volume::awaited;
 
 /// Time for which a task may have no node. It is the same as for a rollout.
 const PLACED_WITHIN: Duration = Duration::from_secs(10);
@@ -164,7 +164,7 @@ fn of_waiting(query: &Query<'_>, standing: Standing<'_>, may_get_room: bool) -> 
             problem(task.status.applied_at, Duration::ZERO, reason)
         }
         State::Waits(obstacle) if !may_get_room => {
-            let is_moved = data::awaited(view, task).is_some_and(|volume| volume.moving.is_some());
+            let is_moved = awaited::awaited(view, task).is_some_and(|volume| volume.moving.is_some());
             let limit = match task.origin.cause {
                 _ if obstacle == Obstacle::Service || is_moved => STARTS_WITHIN,
                 Cause::NodeDown | Cause::NodeShutDown | Cause::NodeRemoved => Duration::ZERO,

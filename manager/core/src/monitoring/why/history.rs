@@ -15,10 +15,10 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 
 use super::{Action, Finding, Query, Remedy, Topic, counted, remedy, span, task_name};
-use crate::monitoring::slot::has_failed;
 use crate::monitoring::verdict::slot::is_failing;
 use crate::scheduler::advice::minute;
 use crate::scheduler::filter::bytes;
+use crate::slot::condition::has_failed;
 use crate::slot::state::Slot;
 use crate::store::View;
 

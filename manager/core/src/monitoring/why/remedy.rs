@@ -21,11 +21,13 @@ use swarm_types::time::Timestamp;
 
 use super::trial::{Side, Solution, Step, Trial};
 use super::{Action, Remedy, counted};
-use crate::control::history;
 use crate::control::resolve;
-use crate::scheduler::filter::{FilterReason, cpus, fits_forever};
+use crate::scheduler::filter::{FilterReason, cpus};
 use crate::scheduler::node_info::NodeInfo;
+use crate::service::versions;
+use crate::shell::quoted;
 use crate::store::{Draft, View};
+use crate::task::rules::fits_forever;
 use crate::volume::moving;
 
 /// Returns the changes of nodes and those of the service with which `tasks` waiting tasks find a node.
@@ -199,11 +201,12 @@ pub(super) fn rollback(view: &View, service: &Service) -> Option<Remedy> {
     let state = service.update_status.as_ref().filter(|_| !service.has_open_release())?.state;
     let previous =
         service.rollback_spec().filter(|_| matches!(state, UpdateState::Paused | UpdateState::Updating))?;
-    let (labels, revision) = (&service.spec.annotations.labels, history::requested(service).revision());
+    let (labels, revision) = (&service.spec.annotations.labels, versions::requested(service).revision());
     let is_last_deploy = |stack: &&String| {
         let mut own =
             view.services().filter(|one| one.spec.annotations.labels.get(STACK_LABEL) == Some(stack));
-        revision > previous.revision().max(1) && own.all(|one| history::requested(one).revision() <= revision)
+        revision > previous.revision().max(1)
+            && own.all(|one| versions::requested(one).revision() <= revision)
     };
     Some(match labels.get(STACK_LABEL).filter(is_last_deploy) {
         Some(stack) => Remedy::new(
@@ -240,10 +243,4 @@ pub(super) fn for_closed_port(service: &Service, problem: &NetworkProblem) -> Op
     };
     (!flags.is_empty())
         .then(|| Remedy::new(update(service, flags), &format!("clients reach port {open} of its tasks")))
-}
-
-/// Returns a word for a shell.
-pub(crate) fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=,".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

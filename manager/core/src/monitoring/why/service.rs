@@ -18,11 +18,11 @@ use swarm_types::task::state::TaskState;
 
 use super::waiting::{self, waits};
 use super::{Finding, MOST_SHOWN, Query, Topic, counted, log_collector, remedy, task};
-use crate::monitoring::rollout::{self, Since};
-use crate::monitoring::slot::runs;
 use crate::monitoring::verdict::Verdict;
 use crate::scheduler::feasibility::no_room_for;
 use crate::service::rebalance;
+use crate::service::rollout::{self, Since};
+use crate::slot::condition::runs;
 use crate::slot::mode::belongs_on;
 use crate::slot::state::{Slot, key_of, on_node};
 use crate::store::View;

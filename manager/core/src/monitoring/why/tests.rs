@@ -16,7 +16,7 @@ use swarm_types::text::{decimal, size, words};
 
 use super::*;
 use crate::monitoring::alert::wanted;
-use crate::monitoring::slot::runs;
+use crate::slot::condition::runs;
 use crate::testbed::Testbed;
 use crate::{control, volume};
 

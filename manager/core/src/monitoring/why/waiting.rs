@@ -18,7 +18,6 @@ use swarm_types::task::{Task, TaskSpec};
 
 use super::trial::{Demand, Trial};
 use super::{Action, Finding, MOST_SHOWN, Remedy, Topic, listed, remedy, task_name};
-use crate::monitoring::slot::runs;
 use crate::node::absence::is_lost;
 use crate::scheduler::GroupKey;
 use crate::scheduler::advice::minute;
@@ -26,6 +25,7 @@ use crate::scheduler::feasibility::info;
 use crate::scheduler::filter::{FilterReason, bytes, cpus};
 use crate::scheduler::needs::Needs;
 use crate::scheduler::node_info::NodeInfo;
+use crate::slot::condition::runs;
 use crate::store::View;
 
 /// Tasks that wait for the same reason, by slot; never empty.

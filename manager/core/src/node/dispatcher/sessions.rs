@@ -2,7 +2,7 @@
 //!
 //! Reads:   nodes, the cluster's heartbeat period.
 //! Writes:  Node.description, Node.status.
-//! Never:   stores a heartbeat; changes a task (see [`crate::task::enforcer`]).
+//! Never:   stores a heartbeat; changes a task (see [`crate::slot`]).
 //! Start:   [`Sessions::register`], [`Sessions::expire`].
 //!
 //! Sessions are kept in the leader's memory. A new leader has none: nodes that are Ready in the store keep that state

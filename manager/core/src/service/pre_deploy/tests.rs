@@ -16,7 +16,7 @@ use swarm_types::testing;
 use super::*;
 use crate::control::apply::{Command, NamedNetworks, apply};
 use crate::control::{self, Denied};
-use crate::monitoring::rollout::{self, Since};
+use crate::service::rollout::{self, Since};
 use crate::store::Draft;
 use crate::testbed::{Loops, Testbed};
 

@@ -17,11 +17,11 @@ use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use crate::scheduler::filter::fits_forever;
 use crate::scheduler::node_info::{NodeInfo, NodeTable};
 use crate::scheduler::relocation::{Better, Relocation};
 use crate::slot::state::{Handover, Slot, State, key_of};
 use crate::store::{Event, Object, SlotKey, View};
+use crate::task::rules::fits_forever;
 
 /// The scheduler's totals, with what is needed to correct them.
 #[derive(Debug, Clone, Default)]

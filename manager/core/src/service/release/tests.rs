@@ -14,6 +14,7 @@ use swarm_types::time::schedule::Schedule;
 use super::*;
 use crate::context::Context;
 use crate::control::apply::{Command, NamedNetworks, Safeguards, apply};
+use crate::control::history;
 use crate::control::service;
 use crate::store::Draft;
 use crate::testbed::{Loops, Testbed, runs};

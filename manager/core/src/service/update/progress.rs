@@ -13,9 +13,10 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::UpdatePolicy;
 use swarm_types::time::Timestamp;
 
-use super::standing::{Outdated, Position, Reading, Standing, Turn, runs};
+use super::standing::{Outdated, Position, Reading, Standing, Turn};
 use super::trial::Batch;
 use crate::slot::proof::{Monitor, is_untried};
+use crate::slot::state::runs;
 use crate::slot::state::{Slot, key_of, of_service};
 use crate::slot::{Action, Cause, Pause, Situation, Urgency, next};
 use crate::store::{SlotKey, View};

@@ -17,15 +17,17 @@ use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
 
-use super::trial;
 use crate::node::absence::{is_away, is_lost};
 use crate::reason::Reason;
-use crate::scheduler::{feasibility, filter};
+use crate::scheduler::feasibility;
 use crate::slot::proof::{Monitor, has_no_place, is_broken, recovers};
+use crate::slot::state::runs;
 use crate::slot::state::{Handover, Slot, State, Why, is_done};
+use crate::slot::trial;
 use crate::slot::{Cause, Urgency};
 use crate::store::View;
 use crate::task::dirty::is_dirty;
+use crate::task::rules::fits_forever;
 use crate::task::rules::{Decision, decide, policy, waits_for_period};
 
 /// Time after which a new task that waits for an address counts as one without a place. Addresses of other services are
@@ -297,10 +299,6 @@ impl Reading<'_> {
     }
 }
 
-pub(super) fn runs(task: &Task) -> bool {
-    task.status.state == TaskState::Running
-}
-
 /// Returns the time at which the first of the tasks began to run.
 fn first_run<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Option<Timestamp> {
     tasks.map(|task| task.status.running_since).filter(|since| !since.is_zero()).min()
@@ -314,7 +312,7 @@ fn is_started_by_update(task: &Task) -> bool {
 
 /// True if a global task has ended on a node that the new template does not fit: no new task is created there.
 fn is_over(view: &View, service: &Service, task: &Task) -> bool {
-    let fits = |node: &Arc<Node>| filter::fits_forever(&service.spec.task, node);
+    let fits = |node: &Arc<Node>| fits_forever(&service.spec.task, node);
     task.slot == 0 && !task.is_wanted() && !view.node(&task.node).is_some_and(fits)
 }
 

@@ -12,7 +12,7 @@ use swarm_types::task::reason::TaskReason;
 use swarm_types::testing::{SpecBuilder, service};
 
 use super::*;
-use crate::monitoring::rollout;
+use crate::service::rollout;
 use crate::slot::state::{Slot, numbered};
 use crate::testbed::Testbed;
 

@@ -14,8 +14,8 @@ use swarm_types::testing;
 
 use super::*;
 use crate::control::{self, history};
-use crate::monitoring::rollout::{self, Since};
 use crate::node::dispatcher::with_times;
+use crate::service::rollout::{self, Since};
 use crate::testbed::{Testbed, runs};
 
 /// A service whose first image is `old`.

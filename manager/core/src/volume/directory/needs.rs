@@ -21,8 +21,8 @@ use swarm_types::volume::directory::{
 
 use super::survey::reporting;
 use super::{Replicas, home, stored};
-use crate::monitoring::why::quoted;
 use crate::scheduler::advice::state;
+use crate::shell::quoted;
 use crate::store::View;
 
 /// Requirements and preferences that follow from the bind mounts of a task.

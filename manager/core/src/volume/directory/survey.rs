@@ -19,8 +19,8 @@ use swarm_types::time::Timestamp;
 use swarm_types::volume::directory::{Directory, DirectoryCopy, Origin, PathReport, is_tracked, sources};
 
 use super::{home, stored};
-use crate::scheduler::filter::fits_forever;
 use crate::store::{Draft, View};
+use crate::task::rules::fits_forever;
 
 /// Longest time for which a new task waits for a survey.
 const PATIENCE: Duration = Duration::from_secs(5);

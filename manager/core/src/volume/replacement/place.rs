@@ -16,8 +16,8 @@ use swarm_types::template::task as template;
 use swarm_types::volume::directory::{may_hold_data, normalize, sources};
 
 use super::Answers;
-use crate::scheduler::filter::fits_forever;
 use crate::store::View;
+use crate::task::rules::fits_forever;
 use crate::volume::directory::stored;
 use crate::volume::directory::survey::reporting;
 

@@ -2,7 +2,7 @@
 //!
 //! Reads:   volumes, the services and tasks that use them, nodes.
 //! Writes:  Volume.standby: `error`. [`failover`] carries it out.
-//! Never:   stops tasks: the enforcer does, as on every such node.
+//! Never:   stops tasks: their slots do, as on every such node.
 //! Start:   [`held_on`], [`is_pending`].
 //!
 //! ```text

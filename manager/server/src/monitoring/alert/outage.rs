@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_secs(30);
 const CALM: Duration = Duration::from_secs(10);
 /// Longest silence between two managers that are in an election.
 const ELECTION_SILENCE: Duration = Duration::from_secs(3);
-/// Time for storing the end of an outage. It is below [`outage::SHORTEST`], which tells a second record from another outage.
+/// Time for storing the end of an outage. It is below [`alert::SHORTEST_OUTAGE`], which tells a second record from another outage.
 const STORE_WITHIN: Duration = Duration::from_secs(20);
 
 /// True if another manager responds, as far as a manager without a leader knows: candidates send messages only now and then.
@@ -155,7 +155,7 @@ pub(super) async fn report(shared: &Shared) {
         let (mut report, now) = (stored.clone(), outages.clock.now());
         match (outages.gap(), &mut report) {
             (Some(_), Some(report)) => report.ended = Timestamp::ZERO,
-            (Some(gap), None) if now.since(gap.since) >= outage::SHORTEST => {
+            (Some(gap), None) if now.since(gap.since) >= alert::SHORTEST_OUTAGE => {
                 report = Some(Report { since: gap.since, ..Report::default() });
             }
             (None, Some(report)) if report.ended.is_zero() => {

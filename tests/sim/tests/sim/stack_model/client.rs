@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards};
-use swarm_manager_core::control::{history, service};
-use swarm_manager_core::monitoring::rollout::{self, Since};
+use swarm_manager_core::control::service;
 use swarm_manager_core::monitoring::why::Query;
+use swarm_manager_core::service::rollout::{self, Since};
+use swarm_manager_core::service::versions;
 use swarm_manager_core::stack::control::{Action, Intent, Request, apply};
 use swarm_manager_core::stack::record_of;
 use swarm_manager_core::store::Draft;
@@ -83,7 +84,7 @@ impl World {
             {
                 cluster.given_up.insert(service.spec.annotations.name.clone());
             }
-            service.versions = history::list(&view, service);
+            service.versions = versions::list(&view, service);
         }
         cluster
     }

@@ -18,8 +18,8 @@ use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
 use swarm_types::time::Timestamp;
 
-use super::slot::is_any_stopping;
-use crate::service::update::{self, Progress};
+use crate::service::update::Progress;
+use crate::slot::condition::is_any_stopping;
 use crate::slot::mode::belongs_on;
 use crate::slot::proof;
 use crate::slot::state::ended_by_itself;
@@ -79,7 +79,10 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
     let open = status.filter(|_| is_open(status));
     let slots = slot::states(view, service, since, open.is_some());
     let next = match all_run_since(service, &slots) {
-        Some(_) if open.is_some() && (!ends_with_delay(service) || update::trial::is_open(view, service)) => {
+        Some(_)
+            if open.is_some()
+                && (!ends_with_delay(service) || crate::slot::trial::is_open(view, service)) =>
+        {
             None
         }
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,

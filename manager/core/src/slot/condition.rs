@@ -1,4 +1,4 @@
-//! Slot: what the state of a slot means for users: the basis of the verdict, the alerts and the result of a rollout.
+//! Condition: what the state of a slot means for users: the basis of the verdict, the alerts and the result of a rollout.
 //!
 //! Reads:   the tasks of a slot, their nodes and volumes.
 //! Writes:  nothing.
@@ -14,15 +14,15 @@ use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::reason::{TaskReason, Wait};
 use swarm_types::task::state::TaskState;
 
-use super::alert::data;
 use crate::node::absence::is_lost;
 use crate::slot::state::{self, Handover, Slot, Stage, ended_by_itself};
 use crate::store::View;
 use crate::task::rules::{Decision, decide, has_succeeded, waits_for_period};
+use crate::volume::awaited;
 
 /// State of the task that speaks for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State<'a> {
+pub(crate) enum State<'a> {
     /// It runs, and is not unhealthy.
     Runs,
     /// It is on its way, or is about to be replaced.
@@ -45,7 +45,7 @@ pub(super) enum State<'a> {
 
 /// What a task without a node waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     Service,
     /// A volume or directory, whose node is out of service or whose data is being moved.
     Data,
@@ -54,16 +54,16 @@ pub(super) enum Obstacle {
 
 /// Result of [`classify`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Standing<'a> {
+pub(crate) struct Standing<'a> {
     /// The youngest task that is wanted and has not ended, or else the last one.
-    pub(super) task: &'a Arc<Task>,
-    pub(super) state: State<'a>,
+    pub(crate) task: &'a Arc<Task>,
+    pub(crate) state: State<'a>,
     /// True if this or another task of the slot [`State::Runs`], as the old one does during a `start-first` update.
-    pub(super) is_served: bool,
+    pub(crate) is_served: bool,
 }
 
 /// Returns the state of a slot; none if it has no task.
-pub(super) fn classify<'a>(view: &View, slot: &'a Slot) -> Option<Standing<'a>> {
+pub(crate) fn classify<'a>(view: &View, slot: &'a Slot) -> Option<Standing<'a>> {
     let task = match slot.state() {
         state::State::Starting(task) | state::State::Serving(task) | state::State::Finished(task) => task,
         state::State::Handover(Handover { old, stage: Stage::NewEnded, .. }) => old,
@@ -87,7 +87,7 @@ fn state<'a>(view: &View, slot: &'a Slot, task: &Task) -> State<'a> {
         () => match task.status.wait() {
             None => State::Starts,
             Some(Wait::Service) => State::Waits(Obstacle::Service),
-            Some(_) if data::waits(view, task) => State::Waits(Obstacle::Data),
+            Some(_) if awaited::waits(view, task) => State::Waits(Obstacle::Data),
             Some(_) => State::Waits(Obstacle::Node),
         },
     }
@@ -107,22 +107,22 @@ fn of_stopped(task: &Task) -> State<'static> {
 }
 
 /// True if the task runs, as far as the managers can know.
-pub(super) fn runs(task: &Task) -> bool {
+pub(crate) fn runs(task: &Task) -> bool {
     task.is_wanted() && task.status.state == TaskState::Running && !is_lost(task)
 }
 
 /// True if the task [`runs`], and its node is not stopping it for its health.
-pub(super) fn serves(task: &Task) -> bool {
+pub(crate) fn serves(task: &Task) -> bool {
     runs(task) && task.status.unhealthy_since.is_zero()
 }
 
 /// True if the task failed or could not start.
-pub(super) fn has_failed(task: &Task) -> bool {
+pub(crate) fn has_failed(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
 }
 
 /// True if a task of the service is stopping, which frees its ports and its reservation.
-pub(super) fn is_any_stopping(view: &View, service: &Service) -> bool {
+pub(crate) fn is_any_stopping(view: &View, service: &Service) -> bool {
     view.tasks_of_service(&service.id).any(|task| {
         let is_reported = view.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
         !task.is_wanted() && task.status.state == TaskState::Running && is_reported

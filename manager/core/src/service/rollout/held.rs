@@ -20,8 +20,8 @@ use swarm_types::time::Timestamp;
 
 use super::{Since, is_open, of_tasks, stored};
 use crate::service::dependency;
+use crate::service::template;
 use crate::service::update::Progress;
-use crate::stack::writer;
 use crate::store::View;
 
 /// Returns the failure of a change whose wait for other services does not end unless a user acts.
@@ -50,7 +50,8 @@ impl Search<'_> {
     fn cause(&mut self, service: &Service) -> Option<(String, TaskId)> {
         self.path.push(service.id);
         let writers = service.earlier_writers.iter();
-        let writers = writers.filter_map(|one| Some((self.view.service(&one.service)?, writer::words(one))));
+        let writers =
+            writers.filter_map(|one| Some((self.view.service(&one.service)?, template::waits_for(one))));
         let found =
             awaited(self.view, service, self.now).into_iter().chain(writers).find_map(|(other, words)| {
                 let waits = format!("{} {words}", service.spec.annotations.name);

@@ -14,9 +14,9 @@ use swarm_types::task::{Task, origin};
 use swarm_types::time::Timestamp;
 
 use super::{PATIENCE, Since};
-use crate::monitoring::slot::{self, Obstacle, Standing, classify, serves};
 use crate::node::absence::{is_away, is_lost};
 use crate::service::update::is_held;
+use crate::slot::condition::{self, Obstacle, Standing, classify, serves};
 use crate::slot::state::ended_by_itself;
 use crate::slot::state::{Slot, of_service};
 use crate::store::View;
@@ -87,28 +87,28 @@ fn state(view: &View, current: &Slot, old: Option<&Task>, since: Since) -> Optio
     // The loss of a node is no result of the change.
     let is_up = |task: &Arc<Task>| !task.spec.job && (serves(task) || is_lost(task));
     match standing.state {
-        slot::State::Failed => failed(
+        condition::State::Failed => failed(
             Cause::NotRestarted,
             task,
             &format!(" failed and will not be retried: {}", task.status.err),
         ),
-        slot::State::Done if old.is_some() => Some(State::Starting { has_failed: false }),
+        condition::State::Done if old.is_some() => Some(State::Starting { has_failed: false }),
         _ if old.is_some() => Some(unfinished(view, current, standing, old, since)),
-        slot::State::Done => Some(State::Done { since: Timestamp::ZERO }),
-        slot::State::Delayed(last) => {
+        condition::State::Done => Some(State::Done { since: Timestamp::ZERO }),
+        condition::State::Delayed(last) => {
             let what = format!(" failed and will be retried after its restart delay: {}", last.status.err);
             failed(Cause::TasksFail, last, &what)
         }
         // A global service is complete without this node, a global job is not.
-        slot::State::Vacant => (task.slot == 0 && task.spec.job).then(|| {
+        condition::State::Vacant => (task.slot == 0 && task.spec.job).then(|| {
             let failure =
                 failure(Cause::NoNode, task, 0, " was stopped before it completed, and waits for its node");
             State::Waits { failure, since: task.status.applied_at, is_beside: false }
         }),
-        slot::State::Stopped | slot::State::Lost if !task.is_wanted() => {
+        condition::State::Stopped | condition::State::Lost if !task.is_wanted() => {
             failed(Cause::NotRestarted, task, " was stopped and will not be restarted")
         }
-        slot::State::Runs | slot::State::Lost if active().all(is_up) => {
+        condition::State::Runs | condition::State::Lost if active().all(is_up) => {
             active().map(|task| task.status.running_since).max().map(|since| State::Done { since })
         }
         _ => Some(unfinished(view, current, standing, old, since)),
@@ -133,11 +133,11 @@ fn unfinished(
         (is_restart && task.attempt.count >= MOST_ATTEMPTS && tasks().all(Task::is_live))
             .then(|| failure(Cause::TasksEnd, task, task.attempt.count, " exits with 0 and is restarted"))
     };
-    let runs = matches!(standing.state, slot::State::Runs | slot::State::Lost) && !task.spec.job;
+    let runs = matches!(standing.state, condition::State::Runs | condition::State::Lost) && !task.spec.job;
     match (repeated_failure(&ended).or_else(without_history).filter(|_| !runs), standing.state) {
         (Some(failure), _) => State::Failed(failure),
         // A task that waits for another service starts later without any action.
-        (None, slot::State::Waits(Obstacle::Data | Obstacle::Node)) => State::Waits {
+        (None, condition::State::Waits(Obstacle::Data | Obstacle::Node)) => State::Waits {
             failure: failure(Cause::NoNode, task, 0, &format!(": {}", task.status.err)),
             since: task.status.applied_at.max(task.meta.created_at),
             // The update does not pause for the successor of a task whose node is down, or of a global one on a paused node.
