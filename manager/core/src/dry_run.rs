@@ -182,7 +182,8 @@ impl DryRun {
         self.now = self.now.plus(PASS);
         // Also a pass without changes counts, so that every dry run ends.
         self.changes += 1;
-        let mut plan = Plan::new(self.store.view(), self.now);
+        // The leader reports a service with a fault. It must not prevent the dry runs of others.
+        let mut plan = Plan::new(self.store.view(), self.now).skipping(BTreeSet::new());
         let mut ctx = Context { now: self.now, ids: &mut self.ids };
         holder::plan(&mut plan, &|_| Liveness::Responsive);
         self.wake = self.statuses.plan(&mut plan, &mut ctx);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use swarm_types::id::{IdSource, NodeId, Seed, SessionId, TaskId};
+use swarm_types::id::{IdSource, NodeId, Seed, ServiceId, SessionId, TaskId};
 use swarm_types::network::set::NetworkReport;
 use swarm_types::node::NodeState;
 use swarm_types::task::TaskStatus;
@@ -37,7 +37,7 @@ const MIN_PASS_INTERVAL: Duration = Duration::from_millis(10);
 const REFUSALS: u32 = 3;
 /// Pause after repeated refusals or a lost proposal.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time after which loops that have panicked are tried again: a user may have removed the cause.
+/// Time after which loops and services with a fault are tried again: a user may have removed the cause.
 const RETRY_PARKED: Duration = Duration::from_secs(60);
 
 struct RunningLoop {
@@ -56,6 +56,8 @@ pub struct Leader {
     loops: Vec<(&'static str, Restore)>,
     /// Panic messages of the loops that panicked. They are disabled until `retry_at`.
     parked: BTreeMap<&'static str, String>,
+    /// Services for which a loop has panicked or broken an invariant, with that fault. They are skipped until `retry_at`.
+    skipped: BTreeMap<ServiceId, String>,
     retry_at: Option<Timestamp>,
     ids: IdSource,
     now: Timestamp,
@@ -92,6 +94,7 @@ impl Leader {
             running: Vec::new(),
             loops: loops.to_vec(),
             parked: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             retry_at: None,
             ids: IdSource::new(seed),
             now,
@@ -119,11 +122,12 @@ impl Leader {
         }
     }
 
-    /// Enables the loops that have panicked, once their pause is over. Sessions and statuses cannot be rebuilt from the store,
+    /// Enables the loops and services with a fault, once their pause is over. Sessions and statuses cannot be rebuilt from the store,
     /// so they stay disabled.
     fn retry_parked(&mut self, view: &View) {
         if !self.in_flight && self.retry_at.take_if(|at| *at <= self.now).is_some() {
             self.parked.retain(|name, _| self.loops.iter().all(|(other, _)| other != name));
+            self.skipped.clear();
             self.restore_loops(view);
             self.due = true;
         }
@@ -151,10 +155,11 @@ impl Leader {
         effects.extend(silent.into_iter().chain(holders).map(|(node, at)| Effect::ProbeHost(node, at)));
         effects.extend(self.sessions.take_doubt().map(Effect::ManySilent));
         self.retry_parked(view);
-        if self.due && !self.in_flight && self.now >= self.pause_until {
+        // Only a pass that has found another faulty service leaves one due.
+        while self.due && !self.in_flight && self.now >= self.pause_until {
             self.pass(view, &mut effects);
         }
-        if self.running.len() < self.loops.len() {
+        if self.running.len() < self.loops.len() || !self.skipped.is_empty() {
             self.retry_at.get_or_insert(self.now.plus(RETRY_PARKED));
         }
         self.release(view, &mut effects);
@@ -338,7 +343,8 @@ impl Leader {
     fn pass(&mut self, view: &View, effects: &mut Vec<Effect>) {
         self.due = false;
         self.passes += 1;
-        let mut plan = Plan::new(view.clone(), self.now).with_room_for(self.most);
+        let skipped = self.skipped.keys().copied().collect();
+        let mut plan = Plan::new(view.clone(), self.now).with_room_for(self.most).skipping(skipped);
         let (parked, ids, now) = (&mut self.parked, &mut self.ids, self.now);
         let (mut loops, mut planned) = (Vec::new(), 0);
         let mut note = |name, plan: &Plan| {
@@ -360,6 +366,11 @@ impl Leader {
             note(one.name, &plan);
         }
         self.running.retain(|one| !parked.contains_key(one.name));
+        let faults = plan.take_faults();
+        if !faults.is_empty() {
+            self.skipped.extend(faults);
+            return self.look_again(view);
+        }
         self.wake = match wake {
             // The commit of the proposal triggers the next pass.
             Wake::Now if !plan.is_empty() => Wake::Never,
@@ -404,6 +415,10 @@ impl Leader {
     pub fn parked(&self) -> &BTreeMap<&'static str, String> {
         &self.parked
     }
+    /// Returns the services whose slots are left as they are, each with its fault.
+    pub fn skipped(&self) -> &BTreeMap<ServiceId, String> {
+        &self.skipped
+    }
     /// Returns the number of passes so far.
     pub fn passes(&self) -> u64 {
         self.passes
@@ -426,7 +441,8 @@ fn send(delivery: Delivery) -> Effect {
     Effect::Send(delivery.node, delivery.session, delivery.message)
 }
 
-/// Passes the new events to a loop and lets it plan. If it panics, its changes are dropped and it is disabled.
+/// Passes the new events to a loop and lets it plan. If it panics, its changes are dropped, and the
+/// service for which it was deciding is skipped. Without such a service, the loop is disabled.
 fn run(
     parked: &mut BTreeMap<&'static str, String>,
     name: &'static str,
@@ -444,6 +460,9 @@ fn run(
     });
     wake.unwrap_or_else(|| {
         plan.rollback(before);
+        if parked.get(name).is_some_and(|panic| plan.attribute(&format!("{name}: {panic}"))) {
+            parked.remove(name);
+        }
         Wake::Never
     })
 }

@@ -2,14 +2,17 @@
 //!
 //! Reads:   the view that it is based on.
 //! Writes:  the decisions of the control loops, as one transaction.
-//! Never:   accepts a change without a reason.
+//! Never:   accepts a change without a reason, or one that breaks an [`invariant`].
 //! Start:   [`Plan::new`].
 
+mod invariant;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
 
 use swarm_types::cluster::Cluster;
-use swarm_types::id::{DataId, NodeId, TaskId};
+use swarm_types::id::{DataId, NodeId, ServiceId, TaskId};
 use swarm_types::network::Network;
 use swarm_types::node::Node;
 use swarm_types::service::Service;
@@ -36,6 +39,18 @@ pub struct Plan {
     reasons: Vec<(Key, Reason)>,
     fresh: Vec<Event>,
     max_changes: usize,
+    on_fault: OnFault,
+    /// The service for which a loop is deciding.
+    subject: Option<ServiceId>,
+}
+
+/// What happens when a write would break an invariant.
+#[derive(Debug, Clone)]
+enum OnFault {
+    /// In tests.
+    Panic,
+    /// The write is dropped. `skipped`: services with an earlier fault. `found`: the first fault of each other one.
+    Record { skipped: BTreeSet<ServiceId>, found: BTreeMap<ServiceId, String> },
 }
 
 /// Position in a plan to which [`Plan::rollback`] returns.
@@ -60,6 +75,8 @@ impl Plan {
             reasons: Vec::new(),
             fresh: Vec::new(),
             max_changes: MAX_CHANGES,
+            on_fault: OnFault::Panic,
+            subject: None,
         }
     }
     /// Sets the largest number of changes.
@@ -67,6 +84,44 @@ impl Plan {
     pub fn with_room_for(mut self, changes: usize) -> Plan {
         self.max_changes = changes;
         self
+    }
+    /// Makes the plan record faults instead of panicking, and leave the slots of these services as they are.
+    #[must_use]
+    pub fn skipping(mut self, skipped: BTreeSet<ServiceId>) -> Plan {
+        self.on_fault = OnFault::Record { skipped, found: BTreeMap::new() };
+        self
+    }
+    /// Runs a decision for one service, to which a panic is then attributed. Returns none if the service is skipped.
+    pub(crate) fn for_service<T>(&mut self, id: ServiceId, decide: impl FnOnce(&mut Plan) -> T) -> Option<T> {
+        if matches!(&self.on_fault, OnFault::Record { skipped, .. } if skipped.contains(&id)) {
+            return None;
+        }
+        let outer = self.subject.replace(id);
+        let result = decide(self);
+        self.subject = outer;
+        Some(result)
+    }
+    /// Records a panic as a fault of the service for which a loop was deciding. Returns false if there was none.
+    pub(crate) fn attribute(&mut self, panic: &str) -> bool {
+        let Some(service) = self.subject.take() else { return false };
+        self.fault(service, panic.to_owned());
+        true
+    }
+    /// Returns the services with a new fault, each with its description. A plan that has one may be half done.
+    pub(crate) fn take_faults(&mut self) -> BTreeMap<ServiceId, String> {
+        match &mut self.on_fault {
+            OnFault::Panic => BTreeMap::new(),
+            OnFault::Record { found, .. } => std::mem::take(found),
+        }
+    }
+    fn fault(&mut self, service: ServiceId, text: String) {
+        match &mut self.on_fault {
+            OnFault::Panic => panic!("{text}"),
+            OnFault::Record { skipped, .. } if skipped.contains(&service) => {}
+            OnFault::Record { found, .. } => {
+                found.entry(service).or_insert(text);
+            }
+        }
     }
     /// Returns the timestamp of the plan's changes.
     pub fn now(&self) -> Timestamp {
@@ -94,10 +149,22 @@ impl Plan {
     }
     /// Creates or updates a task; see [`Plan::put_cluster`].
     pub fn put_task(&mut self, task: Task, reason: Reason) -> bool {
+        if let Err(broken) = invariant::check_put(self, &task) {
+            self.fault(
+                task.service,
+                format!("writing task {} ({reason}) breaks an invariant: {broken}", task.id),
+            );
+            return false;
+        }
         self.write(Key::Task(task.id), reason, |draft| draft.put_task(task))
     }
     /// Deletes a task. Returns false if it does not exist.
     pub fn delete_task(&mut self, id: &TaskId, reason: Reason) -> bool {
+        let Some(task) = self.task(id) else { return false };
+        if let Err(broken) = invariant::check_delete(task) {
+            self.fault(task.service, format!("deleting task {id} ({reason}) breaks an invariant: {broken}"));
+            return false;
+        }
         self.write(Key::Task(*id), reason, |draft| draft.delete_task(id))
     }
     /// Deletes a secret or config. Returns false if it does not exist.

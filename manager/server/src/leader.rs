@@ -7,7 +7,7 @@ pub(crate) mod supervision;
 
 use line::LeaderLine;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -213,7 +213,7 @@ struct Driver {
     seen: u64,
     /// Log index of core's proposal, until its events arrive.
     own: Option<u64>,
-    parked: BTreeSet<&'static str>,
+    parked: BTreeSet<String>,
 }
 
 impl Driver {
@@ -492,15 +492,21 @@ impl Driver {
     }
 
     fn report_parked(&mut self) {
-        let parked = self.core.parked();
+        let loops = self.core.parked().iter().map(|(name, panic)| ((*name).to_owned(), panic));
+        let services = self.core.skipped().iter().map(|(id, fault)| {
+            let name =
+                self.shared.state.view().service(id).map(|service| service.spec.annotations.name.clone());
+            (format!("only for service {}", name.unwrap_or_else(|| id.to_string())), fault)
+        });
+        let parked = BTreeMap::from_iter(loops.chain(services));
         if parked.keys().eq(&self.parked) {
             return;
         }
         for (name, panic) in parked.iter().filter(|(name, _)| !self.parked.contains(*name)) {
             tracing::error!(control_loop.name = name, panic, "control loop failed");
         }
-        self.parked = parked.keys().copied().collect();
-        self.shared.leader.set_failed_loops(self.parked.iter().map(|name| (*name).to_owned()).collect());
+        self.parked = parked.into_keys().collect();
+        self.shared.leader.set_failed_loops(self.parked.iter().cloned().collect());
     }
 }
 

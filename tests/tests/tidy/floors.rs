@@ -48,8 +48,16 @@ const FLOORS: [(Floor, &[&str]); 4] = [
 /// Modules that create or stop tasks: those of services, of the runs of jobs, and of pre-deploy steps.
 const WRITERS: [&str; 3] = ["job::task", "service::pre_deploy::task", "slot::action"];
 /// Modules that may read `Task.relieves`. The others get the state of a slot.
-const READERS: [&str; 8] =
-    ["slot", "scheduler", "allocator", "node::dispatcher", "task::reaper", "job", "monitoring", "plan"];
+const READERS: [&str; 8] = [
+    "slot",
+    "scheduler",
+    "allocator",
+    "node::dispatcher",
+    "task::reaper",
+    "job",
+    "monitoring",
+    "plan::invariant",
+];
 
 /// Returns the code of each module of the core, without comments and tests.
 fn modules() -> BTreeMap<String, String> {

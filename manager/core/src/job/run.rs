@@ -76,7 +76,8 @@ impl ControlLoop for JobRuns {
                     self.jobs.remove(&id);
                 }
                 Some(service) if !plan.is_full() => {
-                    self.timers.extend(step(plan, ctx, &service).map(|at| (at, id)));
+                    let next = plan.for_service(id, |plan| step(plan, ctx, &service)).flatten();
+                    self.timers.extend(next.map(|at| (at, id)));
                 }
                 Some(_) => {
                     self.dirty.insert(id);

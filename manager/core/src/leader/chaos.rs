@@ -143,6 +143,7 @@ proptest! {
             prop_assert_eq!(assigned, meant, "what {} was told", node);
         }
         prop_assert!(cluster.leader.parked().is_empty());
+        prop_assert!(cluster.leader.skipped().is_empty());
         let proposals = cluster.proposals.len();
         cluster.pass_time(60, &NODES);
         prop_assert_eq!(cluster.proposals.len(), proposals, "at rest");

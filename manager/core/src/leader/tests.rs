@@ -512,6 +512,61 @@ fn a_loop_that_panics_is_parked_and_the_others_go_on() {
     assert!(cluster.leader.parked().is_empty(), "its cause is gone");
 }
 
+/// Has a bug that only the services `odd` and `weird` meet, after it has stopped one of their tasks.
+struct Faulty;
+
+impl ControlLoop for Faulty {
+    fn restore(_: &View) -> Faulty {
+        Faulty
+    }
+    fn observe(&mut self, _: &Event) {}
+    fn plan(&mut self, plan: &mut Plan, _: &mut Context<'_>) -> Wake {
+        let is_met = |task: &&std::sync::Arc<Task>| {
+            task.is_up() && ["odd", "weird"].contains(&task.service_annotations.name.as_str())
+        };
+        for task in Vec::from_iter(plan.tasks().filter(is_met).cloned()) {
+            plan.for_service(task.service, |plan| {
+                plan.put_task(
+                    Task { desired_state: TaskState::Shutdown, ..Task::clone(&task) },
+                    Reason::Relieved,
+                );
+                assert!(task.service_annotations.name != "weird", "a bug");
+                plan.put_task(Task::clone(&task), Reason::Relieved);
+            });
+        }
+        Wake::Never
+    }
+}
+
+#[test]
+fn a_fault_skips_its_service_and_no_other() {
+    let mut cluster = Cluster::new(&["n1"]);
+    let mut loops = LOOPS.to_vec();
+    loops.insert(0, ("faulty", |view| Box::new(Faulty::restore(view))));
+    cluster.leader = Leader::with_loops(&cluster.store.view(), cluster.now, Seed(3), &loops);
+    cluster.register("n1");
+    let [odd, weird, web] =
+        ["odd", "weird", "web"].map(|name| cluster.create(testing::service(name).build()));
+    cluster.pass_time(90, &["n1"]);
+    let skipped = cluster.leader.skipped();
+    assert!(skipped[&odd].ends_with("breaks an invariant: the desired state only increases"), "{skipped:?}");
+    assert_eq!((skipped[&weird].as_str(), skipped.len()), ("faulty: a bug", 2));
+    assert!(cluster.leader.parked().is_empty());
+    for service in [odd, weird, web] {
+        assert_eq!(cluster.running(service), ["1@n1"]);
+    }
+    assert_eq!(cluster.store.view().task_count(), 3, "the half of a faulty decision is dropped too");
+}
+
+#[test]
+#[should_panic(expected = "a task keeps its node")]
+fn a_fault_panics_outside_a_leader() {
+    let mut plan = Plan::new(View::default(), Timestamp(1));
+    for node in ["n1", "n2"] {
+        plan.put_task(Task { id: "t".into(), node: node.into(), ..Task::default() }, Reason::Placed);
+    }
+}
+
 #[test]
 fn events_of_own_commits_make_incremental_messages_only() {
     let mut cluster = Cluster::new(&["n1"]);

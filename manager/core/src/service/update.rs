@@ -129,11 +129,12 @@ impl ControlLoop for Update {
             }
             self.rolling.remove(&id);
             let before = plan.fresh().len();
-            if let Some(wake) = release::settle(plan, &id, ctx.now) {
+            if let Some(wake) = plan.for_service(id, |plan| release::settle(plan, &id, ctx.now)).flatten() {
                 self.await_events(plan, id);
                 self.timers.extend(if let Wake::At(at) = wake { Some((at, id)) } else { None });
             }
-            let next = step(plan, ctx, &id, &mut self.budget);
+            let next =
+                plan.for_service(id, |plan| step(plan, ctx, &id, &mut self.budget)).unwrap_or(Next::Nothing);
             // Other services may wait for these changes.
             let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
             due.extend(woken.filter(|other| *other != id && dependency::depends_on(plan, other, &id)));

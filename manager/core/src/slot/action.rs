@@ -49,7 +49,8 @@ pub(crate) fn change(
     cause: Cause,
 ) -> Option<Pause> {
     let slot = Slot::read(plan, &service, key);
-    apply(plan, ctx, budget, (service, key), &slot, cause)
+    plan.for_service(service, |plan| apply(plan, ctx, budget, (service, key), &slot, cause))
+        .unwrap_or(Some(Pause::Rest))
 }
 
 /// Does the same as [`change`] with a slot that has just been read.

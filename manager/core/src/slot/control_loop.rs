@@ -144,7 +144,7 @@ impl ControlLoop for Agenda {
             }
             let before = plan.len();
             if let Some(id) = self.due.pop_first() {
-                self.step(plan, ctx, id);
+                plan.for_service(id.0, |plan| self.step(plan, ctx, id));
             } else if let Some(node) = self.unchecked_nodes.pop_first() {
                 self.check_node(plan, ctx, &node);
             }

@@ -367,3 +367,6 @@ fn may_still_run(view: &View, task: &Task) -> bool {
     let reachable = view.node(&task.node).is_some_and(|n| n.status.state != NodeState::Down);
     task.is_live() && task.status.state >= TaskState::Assigned && reachable && !has_failed_over(view, task)
 }
+
+#[cfg(test)]
+mod tests;

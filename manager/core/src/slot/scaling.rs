@@ -91,20 +91,7 @@ impl Scaling {
             }
         }
         while let Some(id) = self.dirty_services.pop_first() {
-            let done = match plan.service(&id).cloned() {
-                None if Step::of(&id).is_some() => true,
-                Some(service) if service.is_unreleased() => true,
-                None => self.remove_all(plan, ctx, id),
-                // Its runs create its tasks.
-                Some(service) if service.is_scheduled() => true,
-                Some(service) => match service.spec.mode {
-                    Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas, growth),
-                    Mode::ReplicatedJob { completions, concurrent } => {
-                        job::task::replicate(plan, ctx, &service, completions, concurrent)
-                    }
-                    Mode::Global | Mode::GlobalJob => self.sweep(plan, &service),
-                },
-            };
+            let done = plan.for_service(id, |plan| self.scale(plan, ctx, id, growth)).unwrap_or(true);
             if !done {
                 self.dirty_services.insert(id);
                 return Wake::Now;
@@ -117,10 +104,28 @@ impl Scaling {
             }
             let is_filled = |service: &Arc<Service>| !service.is_scheduled() && !service.is_unreleased();
             if let Some(service) = plan.service(&id).cloned().filter(is_filled) {
-                fill_node(plan, ctx, &service, key);
+                plan.for_service(id, |plan| fill_node(plan, ctx, &service, key));
             }
         }
         Wake::Never
+    }
+
+    /// Adds and removes the slots of a service. Returns false if the plan was full before the last.
+    fn scale(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId, growth: &mut Growth) -> bool {
+        match plan.service(&id).cloned() {
+            None if Step::of(&id).is_some() => true,
+            Some(service) if service.is_unreleased() => true,
+            None => self.remove_all(plan, ctx, id),
+            // Its runs create its tasks.
+            Some(service) if service.is_scheduled() => true,
+            Some(service) => match service.spec.mode {
+                Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas, growth),
+                Mode::ReplicatedJob { completions, concurrent } => {
+                    job::task::replicate(plan, ctx, &service, completions, concurrent)
+                }
+                Mode::Global | Mode::GlobalJob => self.sweep(plan, &service),
+            },
+        }
     }
 
     fn notice(&mut self, object: &Object) {

@@ -124,9 +124,10 @@ impl ControlLoop for Reaper {
             let slot = Slot::read(plan, &service, key);
             let verdict = forgettable(plan, &slot, limit, ctx.now);
             for task in verdict.now {
-                releases.add_task(&task, ctx.now);
-                plan.delete_task(&task.id, Reason::HistoryFull);
-                self.let_go = true;
+                if plan.delete_task(&task.id, Reason::HistoryFull) {
+                    releases.add_task(&task, ctx.now);
+                    self.let_go = true;
+                }
             }
             self.timers.extend(verdict.later.map(|at| (at, service, key)));
         }

@@ -121,6 +121,10 @@ impl Sim {
             let text = format!("{name} on host {host}: {panic}");
             return self.broken("no_loop_panics", text);
         }
+        if let Some((service, fault)) = leading.core.skipped().iter().next() {
+            let text = format!("service {service} on host {host}: {fault}");
+            return self.broken("no_loop_panics", text);
+        }
         for task in ended {
             self.invariants.end_reported(task, term, now);
         }

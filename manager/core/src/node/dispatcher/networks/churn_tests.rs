@@ -71,10 +71,15 @@ pub(super) fn put_node(plan: &mut Plan, name: &str, index: u16, key: &str) {
     plan.put_node(node, WHY);
 }
 
+fn delete_task(plan: &mut Plan, id: &swarm_types::id::TaskId) -> bool {
+    let stopped = plan.task(id).map(|task| Task { desired_state: TaskState::Remove, ..Task::clone(task) });
+    stopped.is_some_and(|task| plan.put_task(task, WHY) && plan.delete_task(id, WHY))
+}
+
 fn put_task(plan: &mut Plan, id: &str, node: &str, network: &str) {
     let mut task =
         Task { id: id.into(), node: node.into(), desired_state: TaskState::Running, ..Task::default() };
-    task.status.state = TaskState::Running;
+    (task.service, task.status.state) = (id.into(), TaskState::Running);
     let addrs = vec!["10.0.0.2".parse().unwrap()];
     task.attachments = vec![Attachment { network: network.into(), addrs, aliases: Vec::new() }];
     plan.put_task(task, WHY);
@@ -101,7 +106,7 @@ fn change(plan: &mut Plan, dice: &mut IdSource) {
         _ => {
             let old = plan.tasks().map(|old| old.id).find(|id| id.as_str().starts_with(&format!("{task}-")));
             match old {
-                Some(old) => drop(plan.delete_task(&old, WHY)),
+                Some(old) => drop(delete_task(plan, &old)),
                 None => put_task(
                     plan,
                     &format!("{task}-{}", dice.below(1 << 40)),
