@@ -1,18 +1,24 @@
-//! Budget: how many replicas of a service may be down because their old task stopped before the new one ran.
+//! Budget: how many replicas of a service may be down because an old task has stopped before the new one runs.
 //!
-//! Reads:   a service, its tasks.
+//! Reads:   a service, its slots.
 //! Writes:  nothing.
-//! Never:   counts a replica for which no node has room: waiting would not bring it back.
+//! Never:   delays a task that does not serve; counts a replica for which no node has room: waiting would not bring it back.
 //! Start:   [`Budget::take`].
+//!
+//! Each claim has its own limit, but all of them count the same replicas. So however many act at once, no more replicas are
+//! down than the largest limit allows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_types::id::ServiceId;
 use swarm_types::task::Task;
+use swarm_types::task::origin::Cause;
+use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::Pause;
+use super::state::{Handover, Slot, Stage, State, of_service};
 use super::turns::Turns;
 use crate::plan::Plan;
 use crate::store::View;
@@ -26,39 +32,81 @@ const DRAIN_PATIENCE: Duration = Duration::from_secs(300);
 pub(crate) enum Claim {
     Update,
     Drain,
+    /// A drain whose successor finds no node: the replica stays down.
+    DrainWithoutPlace,
     Move,
 }
 
-/// Slots of a service.
-#[derive(Debug, Clone, Copy)]
+/// Numbers of the slots of a service.
+#[derive(Debug, Clone, Copy, Default)]
 struct Replicas {
-    /// Number of those with a task that gets connections.
+    /// Those with a task that gets connections.
     serving: u64,
-    /// Number of those whose next task is on its way.
-    down: u64,
+    /// Those that are up, and have a successor on its way.
+    changing: u64,
+    /// Those that are down for an update, a drain, a move or a lost node, with the next task on its way.
+    replaced: u64,
+    /// Those that are down for another reason, such as a crash, with the next task on its way.
+    restarting: u64,
     /// True if tasks that do not listen get no connections.
     has_accepting: bool,
 }
 
 impl Replicas {
     fn read(view: &View, service: &ServiceId) -> Replicas {
-        let wanted = || view.tasks_of_service(service).filter(|task| task.is_wanted());
-        let has_accepting = wanted().any(|task| task.accepts_connections());
-        let (mut up, mut serving, mut coming) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        for task in wanted() {
-            let has_no_place = task.status.wait().is_some();
-            if task.is_up() {
-                up.insert(task.slot);
-                serving.extend((!has_accepting || !task.is_closed()).then_some(task.slot));
-            } else if !has_no_place && !waits_for_period(task) {
-                coming.insert(task.slot);
-            }
+        let has_accepting = view.tasks_of_service(service).any(|task| task.accepts_connections());
+        let mut replicas = Replicas { has_accepting, ..Replicas::default() };
+        of_service(view, service).for_each(|slot| replicas.add(&slot));
+        replicas
+    }
+
+    fn add(&mut self, slot: &Slot) {
+        let (next, stage) = match slot.state() {
+            State::Starting(task) | State::Serving(task) | State::Ended(task) => (task, None),
+            State::Handover(Handover { new, stage, .. }) => (new, Some(stage)),
+            State::Empty | State::Finished(_) => return,
+        };
+        let is_restart =
+            next.relieves.is_empty() && matches!(next.origin.cause, Cause::EmptySlot | Cause::TaskEnded);
+        if slot.wanted().any(|task| task.is_up()) {
+            self.serving += u64::from(slot.wanted().any(|task| self.serves(task)));
+            self.changing += u64::from(matches!(stage, Some(Stage::Comes | Stage::Prepared)));
+        } else if next.status.wait().is_none() && !waits_for_period(next) {
+            let is_replaced = !is_restart && next.status.state < TaskState::Running;
+            self.replaced += u64::from(is_replaced);
+            self.restarting += u64::from(!is_replaced);
         }
-        Replicas { serving: serving.len() as u64, down: coming.difference(&up).count() as u64, has_accepting }
+    }
+
+    fn serves(&self, task: &Task) -> bool {
+        task.is_up() && !(self.has_accepting && task.is_closed())
+    }
+
+    /// True if one more replica may go down.
+    fn allow(&self, claim: Claim, parallelism: u64) -> bool {
+        let down = self.replaced + self.restarting;
+        match claim {
+            // An update may be what ends the crashes, so it does not wait for them.
+            Claim::Update => self.replaced < parallelism,
+            Claim::Drain => down < parallelism.max((self.serving + down) / 2),
+            Claim::DrainWithoutPlace => down == 0 && self.changing == 0,
+            Claim::Move => down == 0,
+        }
+    }
+
+    /// Returns the numbers after a serving task has stopped for this claim.
+    fn after(self, claim: Claim) -> Replicas {
+        let moved = u64::from(claim != Claim::DrainWithoutPlace);
+        Replicas {
+            serving: self.serving - 1,
+            changing: self.changing - moved,
+            replaced: self.replaced + moved,
+            ..self
+        }
     }
 }
 
-/// The counts of one plan. Hundreds of tasks of a service may wait, and each count reads all of them.
+/// The counts of one plan. Hundreds of tasks of a service may stop or wait, and each count reads all of them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Budget {
     counted: BTreeMap<ServiceId, Replicas>,
@@ -74,7 +122,7 @@ impl Budget {
         self.turns.begin();
     }
 
-    /// Allows `old` to stop for `new`.
+    /// Allows `old` to stop for `new`, with the next change of the plan.
     ///
     /// # Errors
     /// Returns what the slot has to wait for.
@@ -86,114 +134,32 @@ impl Budget {
         new: &Task,
         now: Timestamp,
     ) -> Result<(), Pause> {
-        let limit = new.status.applied_at.plus(DRAIN_PATIENCE);
-        match claim {
-            Claim::Update => self.turns.take(plan, new, now).map_err(Pause::Until),
-            Claim::Drain if limit > now && !self.allows(plan, old) => Err(Pause::Budget(Some(limit))),
-            Claim::Drain | Claim::Move => Ok(()),
+        let is_drain = matches!(claim, Claim::Drain | Claim::DrainWithoutPlace);
+        let limit = is_drain.then(|| new.status.applied_at.plus(DRAIN_PATIENCE));
+        let parallelism = plan.service(&old.service).map_or(0, |service| policy(service).parallelism);
+        let is_free = parallelism == 0 || old.spec.job || limit.is_some_and(|at| at <= now);
+        let replicas =
+            (!is_free).then(|| self.count(plan, old.service)).filter(|replicas| replicas.serves(old));
+        if replicas.is_some_and(|replicas| !replicas.allow(claim, parallelism)) {
+            return Err(Pause::Budget(limit));
         }
+        if claim == Claim::Update {
+            self.turns.take(plan, new, now).map_err(Pause::Until)?;
+        }
+        if let Some(replicas) = replicas {
+            self.counted.insert(old.service, replicas.after(claim));
+            self.changes += 1;
+        }
+        Ok(())
     }
 
-    /// True if the task may stop now: half of the replicas stay, or all but the parallelism of an update.
-    fn allows(&mut self, plan: &Plan, task: &Task) -> bool {
-        let parallelism = plan.service(&task.service).map_or(0, |service| policy(service).parallelism);
-        if parallelism == 0 || task.spec.job || !task.is_up() {
-            return true;
-        }
-        if std::mem::replace(&mut self.changes, plan.fresh().len()) != self.changes {
+    fn count(&mut self, plan: &Plan, service: ServiceId) -> Replicas {
+        if std::mem::replace(&mut self.changes, plan.len()) != plan.len() {
             self.counted.clear();
         }
-        let replicas =
-            self.counted.entry(task.service).or_insert_with(|| Replicas::read(plan, &task.service));
-        let is_idle = replicas.has_accepting && task.is_closed();
-        is_idle || replicas.down < parallelism.max((replicas.serving + replicas.down) / 2)
+        *self.counted.entry(service).or_insert_with(|| Replicas::read(plan, &service))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use swarm_types::node::Availability;
-    use swarm_types::service::{Mode, ServiceSpec};
-    use swarm_types::task::state::TaskState;
-    use swarm_types::testing;
-
-    use super::*;
-    use crate::testbed::Testbed;
-
-    /// Returns a service whose tasks run on `w1`, and an empty `w2`.
-    fn web(replicas: u64, edit: impl FnOnce(&mut ServiceSpec)) -> Testbed {
-        let mut spec = testing::service("web").replicas(replicas).build();
-        edit(&mut spec);
-        let mut world = Testbed::new(&["w1"]);
-        world.service(spec);
-        world.settle(Duration::from_secs(60));
-        world.node(testing::node("w2"));
-        world
-    }
-
-    /// Lets the agents do all but finish a start. Returns the number of tasks that still run on `w1`.
-    fn left(world: &mut Testbed) -> usize {
-        loop {
-            world.passes();
-            let view = world.view();
-            let next = |task: &Task| match task.status.state {
-                state if !state.consumes_resources() => None,
-                _ if !task.is_wanted() => Some(TaskState::Shutdown),
-                state => (state < TaskState::Ready).then_some(TaskState::Ready),
-            };
-            match view.tasks().find_map(|task| Some((task, next(task)?))) {
-                Some((task, state)) => world.set_task(task, state),
-                None => return view.tasks_on_node(&"w1".into()).filter(|task| task.is_up()).count(),
-            }
-        }
-    }
-
-    fn drained(mut world: Testbed) -> Testbed {
-        world.edit_node("w1", |node| node.spec.availability = Availability::Drain);
-        world
-    }
-
-    #[test]
-    fn a_drain_stops_half_of_the_replicas_or_the_parallelism_at_a_time() {
-        for (replicas, parallelism, expected) in [
-            (1, 1, &[0][..]),
-            (2, 1, &[1, 0]),
-            (3, 1, &[2, 1, 0]),
-            (10, 1, &[5, 0]),
-            (4, 3, &[1, 0]),
-            (4, 0, &[0]),
-        ] {
-            let mut world = drained(web(replicas, |spec| spec.update.parallelism = parallelism));
-            let round = |_| {
-                let left = left(&mut world);
-                world.agents();
-                left
-            };
-            assert_eq!(Vec::from_iter(expected.iter().map(round)), expected, "{replicas} by {parallelism}");
-        }
-    }
-
-    #[test]
-    fn a_drain_waits_five_minutes_for_a_replacement_and_a_shutdown_keeps_its_limit() {
-        let mut shut_down = web(2, |_| ());
-        let now = shut_down.now;
-        shut_down
-            .edit_node("w1", |node| (node.description.is_shutting_down, node.status.since) = (true, now));
-        for (mut world, seconds) in [(drained(web(2, |_| ())), 300), (shut_down, 15)] {
-            assert_eq!(left(&mut world), 1);
-            world.now = Timestamp(now.0 + seconds * 1000 - 1);
-            assert_eq!(left(&mut world), 1);
-            world.now = Timestamp(now.0 + seconds * 1000);
-            assert_eq!(left(&mut world), 0);
-        }
-    }
-
-    #[test]
-    fn jobs_and_tasks_that_fit_nowhere_stop_at_once() {
-        let job = web(2, |spec| spec.mode = Mode::ReplicatedJob { completions: 2, concurrent: 2 });
-        assert_eq!(left(&mut drained(job)), 0);
-        let mut full = web(2, |_| ());
-        full.edit_node("w2", |node| node.spec.availability = Availability::Pause);
-        assert_eq!(left(&mut drained(full)), 0);
-    }
-}
+mod tests;

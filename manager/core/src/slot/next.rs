@@ -179,7 +179,9 @@ impl Situation<'_> {
             (Stage::Prepared, Rebalance, StopFirst) => {
                 make_way(old.clone(), Reason::Rebalancing, Claim::Move)
             }
-            (Stage::Waits(_), Drained(unfit), _) => self.evict(old, unfit),
+            (Stage::Waits(_), Drained(unfit), _) => {
+                make_way(with_error(old, unfit), unfit.reason(), Claim::DrainWithoutPlace)
+            }
             (Stage::Waits(_), AddressNeeded, _) => Action::FreeAddress { old: old.clone(), new: new.clone() },
 
             // The node has returned and reported on the old task, or takes tasks again.

@@ -147,7 +147,6 @@ fn checked(view: &View, cause: Cause) -> Action {
         cause,
         Cause::Removed(_)
             | Cause::Evicted(..)
-            | Cause::Drained(_)
             | Cause::AddressNeeded
             | Cause::Outdated { urgency: Urgency::Idle, .. }
     );

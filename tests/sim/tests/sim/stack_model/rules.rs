@@ -148,6 +148,22 @@ impl Model {
         self.file = file;
     }
 
+    /// An update takes one replica, so it may stop a serving task only while no other one has made way for a successor.
+    fn check_shared_budget(&self, old: &Task, task: &Task) {
+        let view = self.world.view();
+        let has_taken_over = |new: &&Arc<Task>| {
+            let is_coming =
+                new.is_wanted() && (TaskState::Assigned..TaskState::Running).contains(&new.status.state);
+            is_coming && view.task(&new.relieves).is_some_and(|old| !old.is_wanted())
+        };
+        let down = Vec::from_iter(view.tasks_of_service(&task.service).filter(has_taken_over));
+        let is_stopped = old.is_up() && !old.is_closed() && task.desired_state == TaskState::Shutdown;
+        // Otherwise the stop has another reason, which the error names.
+        let is_by_update = task.status.err.is_empty()
+            && down.iter().any(|new| new.relieves == task.id && new.origin.cause == Cause::SpecChanged);
+        self.check_if(is_stopped && is_by_update, down.len() == 1, "an update shares the budget with drains");
+    }
+
     pub(super) fn check_commit(&mut self, before: &View, events: &[Event]) {
         for event in events {
             let Some(Object::Task(task)) = event.now() else { continue };
@@ -183,6 +199,7 @@ impl Model {
                     result.is_ok(),
                     &format!("a drain takes turns\n{result:?}"),
                 );
+                self.check_shared_budget(old, task);
             }
             let has_served = task.status.state == TaskState::Running && is_good(image) && !runs_once(task);
             if has_served || task.status.state == TaskState::Complete {

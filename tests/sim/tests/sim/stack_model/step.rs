@@ -51,6 +51,7 @@ pub(super) const ALL: &[Step] = &[
     ("remove the secret", remove_secret),
     ("crash", crash),
     ("drain", drain),
+    ("deploy during a drain", deploy_during_drain),
     ("lose a node", |model| set_state(model, spare_node(model), NodeState::Down)),
     ("fill a disk", fill_disk),
     ("reboot", reboot),
@@ -234,6 +235,23 @@ fn spare_node(model: &Model) -> &'static str {
 
 fn drain(model: &mut Model) {
     model.world.edit_node(spare_node(model), |node| node.spec.availability = Availability::Drain);
+}
+
+/// The drain begins when the update has reached `web`, so that both want to stop its replicas.
+fn deploy_during_drain(model: &mut Model) {
+    deploy(model, release(model, ""));
+    for _ in 0..600 {
+        if model
+            .world
+            .tasks("web")
+            .iter()
+            .any(|task| task.is_wanted() && task.desired_state == TaskState::Ready)
+        {
+            break;
+        }
+        model.wait(SECOND / 10);
+    }
+    drain(model);
 }
 
 fn fill_disk(model: &mut Model) {
