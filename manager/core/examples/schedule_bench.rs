@@ -86,10 +86,10 @@ fn run(name: &str, nodes: u64, replicas: u64, constrained: bool) {
     report(name, &measured, &store);
 }
 
-/// Runs passes of orchestrator and scheduler until nothing is left to do.
+/// Runs passes of scaling and scheduler until nothing is left to do.
 fn place_all(store: &mut Store) -> Measured {
     let mut ids = IdSource::new(Seed(1));
-    let mut orchestrator = Scaling::restore(&store.view());
+    let mut scaling = Scaling::restore(&store.view());
     let mut scheduler = Scheduler::restore(&store.view());
     let mut m = Measured::default();
     let start = Instant::now();
@@ -97,7 +97,7 @@ fn place_all(store: &mut Store) -> Measured {
         let pass = Instant::now();
         let mut plan = Plan::new(store.view(), NOW);
         let mut ctx = Context { now: NOW, ids: &mut ids };
-        let mut wake = orchestrator.plan(&mut plan, &mut ctx);
+        let mut wake = scaling.plan(&mut plan, &mut ctx);
         allocate(&mut plan);
         let (observed, _) = timed(|| plan.fresh().iter().for_each(|e| scheduler.observe(e)));
         let before = plan.reasons().len();
@@ -111,7 +111,7 @@ fn place_all(store: &mut Store) -> Measured {
         m.applying += applied;
         let (again, _) = timed(|| {
             for event in &events {
-                orchestrator.observe(event);
+                scaling.observe(event);
                 scheduler.observe(event);
             }
         });

@@ -27,9 +27,6 @@ use crate::store::{Change, Checkpoint, Draft, Event, Key, Transaction, View};
 /// the thread that also answers heartbeats, so it must not take as long as an election.
 pub const MAX_CHANGES: usize = 5_000;
 
-/// Set while plans are recorded: the id of a task then does not depend on the order in which slots are visited.
-pub static HAS_STABLE_IDS: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-
 /// Changes that one pass of the leader's control loops proposes. Dereferences to the view with these changes.
 ///
 /// `Display` prints one line for each change, for logs and dry runs.

@@ -4,7 +4,6 @@
 //! each step, [`scenario`] runs scripts, [`reach`] notices checks that no input has reached.
 
 pub mod invariants;
-pub mod plans;
 pub mod program;
 pub mod reach;
 pub mod scenario;

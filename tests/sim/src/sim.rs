@@ -130,7 +130,6 @@ pub struct Sim {
 impl Sim {
     /// Creates an empty world.
     pub fn new(seed: u64) -> Sim {
-        crate::plans::begin(&format!("sim-{seed}"));
         Sim {
             now_ms: 0,
             start_offset_ms: 0,

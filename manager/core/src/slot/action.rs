@@ -257,12 +257,7 @@ fn new_task(
 fn later_id(view: &View, service: &Service, key: SlotKey, ctx: &mut Context<'_>) -> TaskId {
     let as_old = view.tasks_of_slot(&service.id, key).filter(|task| task.meta.created_at >= ctx.now);
     let last = as_old.map(|task| task.id).max();
-    let mut stable = crate::plan::HAS_STABLE_IDS.load(std::sync::atomic::Ordering::Relaxed).then(|| {
-        let count = view.tasks_of_slot(&service.id, key).count();
-        let place = format!("{} {key:?} {} {} {count}", service.id, view.version(), ctx.now.0);
-        swarm_types::id::IdSource::new(swarm_types::id::Seed(swarm_types::hash::fnv(place.as_bytes())))
-    });
-    let mut draw = || TaskId::new(stable.as_mut().unwrap_or(ctx.ids).next_id());
+    let mut draw = || TaskId::new(ctx.ids.next_id());
     let first = draw();
     let Some(last) = last.filter(|last| first < *last) else { return first };
     (0..LATER_IDS).map(|_| draw()).find(|id| *id > last).unwrap_or(first)

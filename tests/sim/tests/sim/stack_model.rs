@@ -113,7 +113,6 @@ fn run_all(numbers: Range<u64>, run: fn(u64)) -> Reached {
     let reached = Mutex::new(Reached::default());
     let work = || {
         for number in std::iter::from_fn(|| numbers.lock().unwrap().next()) {
-            swarm_tests_sim::plans::begin(&format!("model-{number}"));
             let Err(panic) = catch_unwind(|| run(number)) else { continue };
             let rule =
                 panic.downcast_ref::<String>().and_then(|text| text.lines().next()).unwrap_or("a panic");

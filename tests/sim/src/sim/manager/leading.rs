@@ -138,7 +138,6 @@ impl Sim {
         let Some(running) = self.running(host) else { return };
         match effect {
             Effect::Propose(proposal) => {
-                crate::plans::record(&proposal.transaction);
                 let bytes: Bytes = codec::encode(&proposal.transaction).into();
                 running.batch.push((bytes, Waiter::Own(running.store.view().version())));
                 self.proposals += 1;

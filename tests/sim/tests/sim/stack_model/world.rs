@@ -229,9 +229,7 @@ impl World {
         }
         plan.reasons().iter().for_each(|(_, reason)| reach::planned(reason.as_str()));
         if !plan.is_empty() || wake == Wake::Now {
-            let transaction = plan.into_parts().0;
-            swarm_tests_sim::plans::record(&transaction);
-            return Some(self.commit(&transaction));
+            return Some(self.commit(&plan.into_parts().0));
         }
         let survey = Survey::due(&view, self.now);
         if !survey.questions.is_empty() {
