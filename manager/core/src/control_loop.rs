@@ -5,6 +5,8 @@
 //! Never:   sleeps; keeps state that [`ControlLoop::restore`] could not rebuild.
 //! Start:   [`ControlLoop`].
 
+use std::collections::BTreeSet;
+
 use swarm_types::time::Timestamp;
 
 use crate::context::Context;
@@ -52,6 +54,17 @@ impl Wake {
             (Wake::At(a), Wake::At(b)) => Wake::At(a.min(b)),
         }
     }
+}
+
+/// Removes the timers that have expired, and returns their subjects.
+pub(crate) fn take_due<T: Ord>(
+    timers: &mut BTreeSet<(Timestamp, T)>,
+    now: Timestamp,
+) -> impl Iterator<Item = T> {
+    std::iter::from_fn(move || {
+        timers.first().filter(|(at, _)| *at <= now)?;
+        timers.pop_first().map(|(_, subject)| subject)
+    })
 }
 
 #[cfg(test)]

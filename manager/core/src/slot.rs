@@ -21,29 +21,23 @@
 //! rebalancer only name a slot and a [`Cause`]. [`next()`] turns the state of the slot and that cause into one action, and
 //! every planned stop of a serving task passes the same [`Budget`]. A new case is a new row of that match.
 //!
-//! Files in reading order: `state.rs`, `cause.rs`, `next.rs`, `action.rs`, `budget.rs`, `control_loop.rs`. The causes come from
+//! Files in reading order: `state.rs`, `next.rs`, `action.rs`, `budget.rs`, `control_loop.rs`. The causes come from
 //! `scaling.rs`, `departure.rs`, `service/update.rs` and `service/rebalance.rs`. The other files answer single questions.
 
 pub(crate) mod action;
 mod awaited;
-mod backoff;
 mod budget;
-mod cause;
 pub(crate) mod condition;
 mod control_loop;
 mod departure;
-pub mod mode;
 mod next;
 pub(crate) mod proof;
 pub mod scaling;
 pub mod state;
 pub mod succession;
-pub(crate) mod trial;
-mod turns;
 
-pub(crate) use action::{change, evict};
+pub(crate) use action::{apply, change, evict};
 pub(crate) use budget::Budget;
-pub(crate) use cause::{Cause, Urgency};
 pub use control_loop::Slots;
-pub(crate) use next::{Action, Pause, Situation, next};
+pub(crate) use next::{Action, Cause, Pause, Situation, Urgency, next};
 pub use state::State;

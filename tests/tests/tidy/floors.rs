@@ -28,13 +28,8 @@ const FLOORS: [(Floor, &[&str]); 4] = [
             "service::template",
             "service::versions",
             "slot::awaited",
-            "slot::backoff",
-            "slot::cause",
-            "slot::mode",
             "slot::proof",
             "slot::state",
-            "slot::trial",
-            "slot::turns",
             "task::dirty",
             "task::rules",
             "volume::backup::obstacle",
@@ -139,8 +134,7 @@ fn imports_are_resolved() {
 
 #[test]
 fn few_modules_create_or_stop_tasks() {
-    let marks =
-        ["set_desired(", "create_in_run(", "action::create", "desired_state = ", "Task { desired_state"];
+    let marks = ["set_desired(", " new_task(", "desired_state = ", "Task { desired_state"];
     // The dispatcher lowers the desired state only in the copy that it sends.
     let writes = |name: &str, code: &str| {
         !is_in(name, "node::dispatcher") && marks.iter().any(|mark| code.contains(mark))

@@ -22,8 +22,8 @@ use super::{Allocator, Full, is_new};
 use crate::context::Context;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::slot::state::{is_move, key_of};
-use crate::slot::{self, Budget, Cause};
+use crate::slot::state::{is_move, slot_of};
+use crate::slot::{self, Cause};
 use crate::store::{Key, View};
 
 /// Returns the error for a subnet without a free address.
@@ -151,7 +151,7 @@ impl Allocator {
         let Some(old) = holders.first().filter(|_| holders.iter().all(|old| old.is_wanted())) else {
             return;
         };
-        slot::change(plan, ctx, &mut Budget::default(), (old.service, key_of(old)), Cause::AddressNeeded);
+        slot::change(plan, ctx, slot_of(old), Cause::AddressNeeded);
     }
 
     /// Returns the attachments of a task, or what it has to wait for and why.

@@ -11,7 +11,6 @@
 
 mod due;
 mod event;
-pub(super) mod progress;
 #[cfg(test)]
 mod tests;
 
@@ -115,7 +114,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
         task::stop_outdated(plan, service, &mut runs);
     }
     // A run that has just ended does not make the next one skip.
-    progress::end_runs(plan, service, &mut runs, ctx.now);
+    task::end_runs(plan, service, &mut runs, ctx.now);
     let next_due = due::decide(plan, service, &mut runs, ctx.now);
     let next_timeout = task::stop_runs(plan, service, &mut runs, ctx.now);
     task::create_tasks(plan, ctx, service, &mut runs);

@@ -12,24 +12,24 @@ use std::time::Duration;
 
 use swarm_types::job::run::{Run, RunResult, Runs};
 use swarm_types::job::schedule::Overlap;
+use swarm_types::node::NodeState;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
+use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::text::duration;
 use swarm_types::time::Timestamp;
 
-use super::run::progress::{lacks_tasks, may_run, tasks_of};
 use crate::context::Context;
 use crate::node::absence::is_away;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::template::{Purpose, held_run};
-use crate::slot::action::{Start, create, create_in_run, set_desired};
-use crate::slot::mode::{belongs_on, lowest_free};
-use crate::slot::state::{numbered, on_node};
+use crate::slot::action::{Start, new_task, set_desired};
+use crate::slot::scaling::lowest_free;
+use crate::slot::state::{key_of, numbered, on_node};
 use crate::store::{SlotKey, View};
-use crate::task::rules::fits_forever;
-use crate::task::rules::{Decision, decide};
+use crate::task::rules::{Decision, belongs_on, decide, fits_forever};
 
 /// Time for which a run waits for a node that is down: it may only be disconnected, and finish the task.
 const LOST_AFTER: Duration = Duration::from_secs(300);
@@ -104,7 +104,8 @@ pub(crate) fn replicate(
     let free: Vec<u64> = lowest_free(&begun).take(wanted.min(plan.room())).collect();
     for &number in &free {
         let start = if stopping.contains(&number) { Start::After(ctx.now) } else { Start::Now };
-        create(plan, ctx, service, numbered(number), run.purpose, start, Reason::ScaledUp);
+        let task = new_task(plan, service, numbered(number), run.purpose, start, Reason::ScaledUp, ctx);
+        plan.put_task(task, Reason::ScaledUp);
     }
     free.len() == wanted
 }
@@ -131,7 +132,10 @@ pub(crate) fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Servic
         .all(|task| !task.is_wanted() && !task.is_live() && decide(task) != Decision::Never);
     if is_due && belongs_on(service, &node) {
         let start = if tasks.iter().any(|task| task.is_live()) { Start::After(ctx.now) } else { Start::Now };
-        create(plan, ctx, service, key, run.purpose, start, Reason::NodeFits);
+        plan.put_task(
+            new_task(plan, service, key, run.purpose, start, Reason::NodeFits, ctx),
+            Reason::NodeFits,
+        );
     }
 }
 
@@ -246,7 +250,10 @@ pub(super) fn create_tasks(plan: &mut Plan, ctx: &mut Context<'_>, service: &Ser
         let earlier = plan.tasks_of_service(&service.id).filter(|task| task.run == run.due);
         let first = earlier.min_by_key(|task| task.spec_version).cloned();
         for key in &keys {
-            create_in_run(plan, ctx, service, *key, run.due, first.as_deref());
+            let purpose = first.as_deref().map_or(Purpose::Fill, Purpose::Join);
+            let mut task = new_task(plan, service, *key, purpose, Start::Now, Reason::RunBegun, ctx);
+            super::run::assign(&mut task, run.due);
+            plan.put_task(task, Reason::RunBegun);
         }
         run.begun += keys.len() as u64;
         if service.spec.mode.is_per_node() {
@@ -296,6 +303,60 @@ pub(super) fn forget(plan: &mut Plan, service: &Service, runs: &mut Runs) {
     for task in old {
         set_desired(plan, &task, TaskState::Remove, Reason::HistoryFull);
     }
+}
+
+/// Most characters of a task's error that a run keeps.
+const MOST_MESSAGE: usize = 300;
+/// True if the task is to run, or is to stop on a node that can still report its end.
+pub(super) fn may_run(view: &View, task: &Task) -> bool {
+    let is_reachable = || view.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
+    task.is_wanted() || (task.is_live() && task.status.state >= TaskState::Assigned && is_reachable())
+}
+
+pub(super) fn tasks_of(view: &View, service: &Service, due: Timestamp) -> Vec<Arc<Task>> {
+    view.tasks_of_service(&service.id).filter(|task| task.run == due).cloned().collect()
+}
+
+/// True if the run has slots that are still to get their first task.
+pub(super) fn lacks_tasks(service: &Service, run: &Run) -> bool {
+    let lacks = if service.spec.mode.is_per_node() { run.begun == 0 } else { run.begun < run.tasks };
+    lacks && run.result == RunResult::Running
+}
+
+/// Ends the runs whose tasks have all ended.
+pub(super) fn end_runs(view: &View, service: &Service, runs: &mut Runs, now: Timestamp) {
+    for run in runs.all.iter_mut().filter(|run| run.is_open() && !lacks_tasks(service, run)) {
+        let tasks = tasks_of(view, service, run.due);
+        if tasks.iter().any(|task| may_run(view, task)) {
+            continue;
+        }
+        run.ended_at = now;
+        if run.result == RunResult::Running {
+            judge(view, run, &tasks);
+        }
+    }
+}
+
+/// Sets the result of a run that has ended by itself.
+fn judge(view: &View, run: &mut Run, tasks: &[Arc<Task>]) {
+    let complete = tasks.iter().filter(|task| task.status.state == TaskState::Complete);
+    let done: BTreeSet<SlotKey> = complete.map(|task| key_of(task)).collect();
+    if done.len() as u64 >= run.tasks {
+        run.result = RunResult::Succeeded;
+        return;
+    }
+    let others = tasks.iter().filter(|task| !done.contains(&key_of(task)));
+    let is_lost = |task: &&Arc<Task>| task.is_live() && task.status.reason == TaskReason::NodeDown;
+    if let Some(lost) = others.clone().find(is_lost) {
+        run.result = RunResult::Failed;
+        run.message = format!("lost with node {}, which is down", view.node_name(&lost.node));
+        return;
+    }
+    let status = others.max_by_key(|task| (task.status.applied_at, task.id)).map(|task| &task.status);
+    let err = status.map(|status| status.err.as_str()).filter(|err| !err.is_empty());
+    run.result = RunResult::Failed;
+    run.message = err.unwrap_or("a task was stopped before it finished").chars().take(MOST_MESSAGE).collect();
+    run.exit_code = status.and_then(|status| status.container.as_ref()).map_or(0, |one| one.exit_code);
 }
 
 #[cfg(test)]

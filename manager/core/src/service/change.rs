@@ -15,9 +15,8 @@ use swarm_types::time::Timestamp;
 use crate::service::rollout;
 use crate::service::versions;
 use crate::service::{pre_deploy, release};
-use crate::slot::proof::{Monitor, is_broken};
+use crate::slot::proof::{Monitor, is_broken, proof};
 use crate::slot::state as slot;
-use crate::slot::trial::proof;
 use crate::store::View;
 use crate::task::dirty::is_dirty;
 

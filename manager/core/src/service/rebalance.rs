@@ -26,8 +26,8 @@ use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::slot::state::{is_move, key_of};
-use crate::slot::{self, Budget, Cause};
+use crate::slot::state::{is_move, slot_of};
+use crate::slot::{self, Cause};
 use crate::store::{Event, Object, View};
 use load::Load;
 use moving::Stage;
@@ -120,13 +120,7 @@ impl Rebalancer {
         let load = self.load.get_or_insert_with(|| Load::read(plan));
         let waits_until = match round::next(plan, cluster, &load.counts(plan, ctx.now), busy) {
             Next::Move(old) => {
-                slot::change(
-                    plan,
-                    ctx,
-                    &mut Budget::default(),
-                    (old.service, key_of(&old)),
-                    Cause::Rebalance,
-                );
+                slot::change(plan, ctx, slot_of(&old), Cause::Rebalance);
                 return Wake::Now;
             }
             Next::Wait(at) => Some(at),

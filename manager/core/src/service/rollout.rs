@@ -20,12 +20,11 @@ use swarm_types::time::Timestamp;
 
 use crate::service::update::Progress;
 use crate::slot::condition::is_any_stopping;
-use crate::slot::mode::belongs_on;
 use crate::slot::proof;
 use crate::slot::state::ended_by_itself;
 use crate::store::View;
 use crate::task::dirty::is_dirty;
-use crate::task::rules::policy;
+use crate::task::rules::{belongs_on, policy};
 use slot::State;
 
 /// Time for which tasks may wait for a node, or a node may try to prepare one, before the change has failed.
@@ -81,7 +80,7 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
     let next = match all_run_since(service, &slots) {
         Some(_)
             if open.is_some()
-                && (!ends_with_delay(service) || crate::slot::trial::is_open(view, service)) =>
+                && (!ends_with_delay(service) || crate::slot::proof::is_on_trial(view, service)) =>
         {
             None
         }

@@ -9,34 +9,30 @@
 //! start stops nothing: the update pauses with the reason. While the [release] is held, no task is replaced.
 //!
 //! The parallelism holds across updates: a slot that is [broken](proof::is_broken) is updated first, and counts until it has a
-//! result. The first batch of an unproven template is a [trial]. Files in reading order: `standing.rs`, `progress.rs`,
-//! `trial.rs`, `failure.rs`, `status.rs`.
+//! result. The first batch of an unproven template is a [trial](proof::is_on_trial). Files in reading order: `standing.rs`, `progress.rs`,
+//! `status.rs`.
 
-mod failure;
 mod progress;
 mod standing;
 mod status;
-pub mod trial;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::service::release::Trial;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::Task;
-use swarm_types::task::policy::FailureAction;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use failure::fail;
-pub use progress::Progress;
+pub use progress::{Progress, trial_phase};
 use standing::Outdated;
 pub(crate) use standing::is_held;
-use status::{ended, is_rollback, put_status, running};
+use status::{ended, fail, is_rollback, put_status, running};
 
 use crate::context::Context;
-use crate::control_loop::{ControlLoop, Wake};
+use crate::control_loop::{ControlLoop, Wake, take_due};
 use crate::node::absence::is_lost;
 use crate::plan::Plan;
 use crate::reason::Reason;
@@ -44,7 +40,7 @@ use crate::scheduler::feasibility::no_room_for;
 use crate::service::dependency::{self, Waiting};
 use crate::service::release;
 use crate::service::template;
-use crate::slot::state::key_of;
+use crate::slot::state::{Slot, slot_of};
 use crate::slot::{self, Budget, Cause, Pause, Urgency, proof};
 use crate::store::{Event, Object, View};
 use crate::task::dirty::is_dirty;
@@ -55,8 +51,8 @@ use crate::task::rules::{Decision, decide, policy};
 pub struct Update {
     /// Services whose spec must be compared with all tasks: any of those may have become outdated.
     changed: BTreeSet<ServiceId>,
-    /// Services in the middle of an update; true if something has happened to them.
-    rolling: BTreeMap<ServiceId, bool>,
+    /// Services in the middle of an update.
+    rolling: BTreeSet<ServiceId>,
     /// Updates that wait for other services.
     dependent: Waiting<ServiceId>,
     timers: BTreeSet<(Timestamp, ServiceId)>,
@@ -83,24 +79,20 @@ impl ControlLoop for Update {
             | Event::Updated { new: Object::Task(t), .. }
             | Event::Deleted(Object::Task(t)) => {
                 self.changed.extend(self.budget.turns.woken(&t.node));
-                if let Some(touched) = self.rolling.get_mut(&t.service) {
-                    *touched = true;
-                }
-            }
-            Event::Updated { old: Object::Node(old), new: Object::Node(new) }
-                if (&old.spec, &old.description, &old.status.addr)
-                    != (&new.spec, &new.description, &new.status.addr) =>
-            {
-                self.nodes.insert(new.id);
-                self.rolling.values_mut().for_each(|touched| *touched = true);
-            }
-            Event::Deleted(Object::Node(old)) => {
-                self.nodes.insert(old.id);
-                self.rolling.values_mut().for_each(|touched| *touched = true);
+                self.changed.extend(self.rolling.get(&t.service));
             }
             // Global tasks on a node that was paused may be updated now.
-            Event::Created(Object::Node(_)) | Event::Updated { new: Object::Node(_), .. } => {
-                self.rolling.values_mut().for_each(|touched| *touched = true);
+            Event::Updated { old: Object::Node(old), new: Object::Node(new) }
+                if (&old.spec, &old.description, &old.status.addr)
+                    == (&new.spec, &new.description, &new.status.addr) =>
+            {
+                self.changed.append(&mut self.rolling);
+            }
+            Event::Created(Object::Node(node))
+            | Event::Updated { new: Object::Node(node), .. }
+            | Event::Deleted(Object::Node(node)) => {
+                self.nodes.insert(node.id);
+                self.changed.append(&mut self.rolling);
             }
             _ => {}
         }
@@ -116,40 +108,26 @@ impl ControlLoop for Update {
             };
             due.extend(plan.tasks_on_node(&node).filter(older).map(|task| task.service));
         }
-        due.extend(self.rolling.iter().filter(|(_, touched)| **touched).map(|(id, _)| *id));
-        while let Some((at, service)) = self.timers.first().copied().filter(|(at, _)| *at <= ctx.now) {
-            self.timers.remove(&(at, service));
-            due.insert(service);
-        }
+        due.extend(take_due(&mut self.timers, ctx.now));
         while let Some(id) = due.pop_first() {
-            if plan.is_full() {
+            let before = plan.len();
+            let next = match plan.is_full() {
+                true => Some(Wake::Now),
+                false => plan.for_service(id, |plan| self.decide(plan, ctx, id)).flatten(),
+            };
+            // Other services may wait for these changes.
+            let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
+            due.extend(woken.filter(|other| *other != id && dependency::depends_on(plan, other, &id)));
+            if next == Some(Wake::Now) {
                 due.insert(id);
                 self.changed = due;
                 return Wake::Now;
             }
             self.rolling.remove(&id);
-            let before = plan.fresh().len();
-            if let Some(wake) = plan.for_service(id, |plan| release::settle(plan, &id, ctx.now)).flatten() {
-                self.await_events(plan, id);
+            if let (Some(wake), Some(service)) = (next, plan.service(&id)) {
+                self.rolling.insert(id);
+                self.dependent.add(service, id);
                 self.timers.extend(if let Wake::At(at) = wake { Some((at, id)) } else { None });
-            }
-            let next =
-                plan.for_service(id, |plan| step(plan, ctx, &id, &mut self.budget)).unwrap_or(Next::Nothing);
-            // Other services may wait for these changes.
-            let woken = plan.fresh()[before..].iter().flat_map(|event| self.dependent.woken(event));
-            due.extend(woken.filter(|other| *other != id && dependency::depends_on(plan, other, &id)));
-            match next {
-                Next::Nothing => {}
-                Next::Event => self.await_events(plan, id),
-                Next::Wake(at) => {
-                    self.await_events(plan, id);
-                    self.timers.insert((at, id));
-                }
-                Next::More => {
-                    due.insert(id);
-                    self.changed = due;
-                    return Wake::Now;
-                }
             }
         }
         self.timers.first().map_or(Wake::Never, |(at, _)| Wake::At(*at))
@@ -157,47 +135,36 @@ impl ControlLoop for Update {
 }
 
 impl Update {
-    fn await_events(&mut self, view: &View, id: ServiceId) {
-        self.rolling.insert(id, false);
-        if let Some(service) = view.service(&id) {
-            self.dependent.add(service, id);
-        }
+    fn decide(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId) -> Next {
+        let settled = release::settle(plan, &id, ctx.now);
+        settled.into_iter().chain(step(plan, ctx, &id, &mut self.budget)).reduce(Wake::min)
     }
 }
 
-/// Condition for the next step of an update.
-enum Next {
-    /// There is no update, or it is over.
-    Nothing,
-    /// An event of the service's tasks.
-    Event,
-    /// An event, or this time.
-    Wake(Timestamp),
-    /// Room in the plan, or a pass that begins with the changed service.
-    More,
-}
+/// When the next step of an update is due, besides after an event of its tasks. None: there is no update, or it is over.
+type Next = Option<Wake>;
 
 /// Returns the condition when nothing is left to do: an event, if outdated tasks were kept.
 fn rest(progress: &Progress) -> Next {
-    if progress.held > 0 { Next::Event } else { Next::Nothing }
+    (progress.held > 0).then_some(Wake::Never)
 }
 
 fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Budget) -> Next {
-    let Some(service) = plan.service(id).cloned() else { return Next::Nothing };
+    let service = plan.service(id).cloned()?;
     if service.spec.mode.is_job() || service.is_scheduled() {
         // A job has no tasks to replace: it runs again with the spec that it has returned to.
         if let Some(status) = service.update_status.as_ref().filter(|_| is_rollback(&service)) {
             let progress = Progress::read(plan, &service, status.started_at, ctx.now);
             put_status(plan, &service, ended(&service, &progress, status.started_at, ctx.now));
         }
-        return Next::Nothing;
+        return None;
     }
     let status = service.update_status.clone();
     match status.as_ref().map(|s| s.state) {
-        Some(UpdateState::Paused | UpdateState::RollbackPaused) => return Next::Nothing,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused) => return None,
         Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => {
             if !plan.tasks_of_service(id).any(|t| is_outdated(plan, t, &service)) {
-                return Next::Nothing;
+                return None;
             }
             // Slots in which the last update has given up stay as they are.
             let since = status.as_ref().map_or(ctx.now, |status| status.started_at);
@@ -217,22 +184,14 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     if service.held_since().is_some() && !progress.is_done() {
         return advance(plan, ctx, &service, &progress, started, budget);
     }
-    if progress.has_failed(policy) && policy.failure_action != FailureAction::Continue {
-        let why = match progress.failures.first() {
-            Some(task) => format!("failure or early termination of task {task}"),
-            None => "failure of a task".to_owned(),
-        };
+    if let Some(why) = progress.failure(policy) {
         return fail(plan, ctx, &service, &progress, started, &why);
-    }
-    if let Some(why) = progress.no_room.as_ref().filter(|_| policy.failure_action != FailureAction::Continue)
-    {
-        return fail(plan, ctx, &service, &progress, started, why);
     }
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
         service.release.get_or_insert_default().trial = Trial::Passed;
         plan.put_service(service, Reason::TrialPassed);
-        return Next::More;
+        return Some(Wake::Now);
     }
     if progress.is_done() {
         let status = ended(&service, &progress, started, ctx.now);
@@ -264,9 +223,10 @@ fn advance(
     let (policy, mut next) = (policy(service), progress.next);
     for &(key, cause) in &progress.ripe {
         if plan.is_full() {
-            return Next::More;
+            return Some(Wake::Now);
         }
-        if let Some(Pause::Until(at)) = slot::change(plan, ctx, budget, (service.id, key), cause) {
+        let slot = Slot::read(plan, &service.id, key);
+        if let Some(Pause::Until(at)) = slot::apply(plan, ctx, budget, (service.id, key), &slot, cause) {
             next = next.into_iter().chain([at]).min();
         }
     }
@@ -278,7 +238,7 @@ fn advance(
             continue;
         }
         if plan.is_full() {
-            return Next::More;
+            return Some(Wake::Now);
         }
         if slot.urgency == Urgency::Serving {
             // Checked once a step, because all slots have the same template.
@@ -289,23 +249,23 @@ fn advance(
                 return fail(plan, ctx, service, &progress, started, &why);
             }
         }
-        begin(plan, ctx, budget, slot);
+        begin(plan, ctx, slot);
         // The next step knows whether an idle slot has found a node, and so stays busy.
         free = free.saturating_sub(1);
     }
     put_status(plan, service, running(service, started, waits));
-    next.map_or(Next::Event, Next::Wake)
+    Some(next.map_or(Wake::Never, Wake::At))
 }
 
-fn begin(plan: &mut Plan, ctx: &mut Context<'_>, budget: &mut Budget, outdated: &Outdated) {
-    let slot = (outdated.old.service, key_of(&outdated.old));
+fn begin(plan: &mut Plan, ctx: &mut Context<'_>, outdated: &Outdated) {
+    let slot = slot_of(&outdated.old);
     let retry = match outdated.failed.as_deref().map(decide) {
         Some(Decision::At(at, attempt)) => Some((at, attempt)),
         Some(Decision::Never) | None => None,
     };
     // A successor with the old template would only be replaced again.
-    slot::change(plan, ctx, budget, slot, Cause::Withdrawn(Reason::SpecChanged));
-    slot::change(plan, ctx, budget, slot, Cause::Outdated { urgency: outdated.urgency, retry });
+    slot::change(plan, ctx, slot, Cause::Withdrawn(Reason::SpecChanged));
+    slot::change(plan, ctx, slot, Cause::Outdated { urgency: outdated.urgency, retry });
 }
 
 #[cfg(test)]

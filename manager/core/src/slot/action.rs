@@ -7,15 +7,15 @@
 
 use std::sync::Arc;
 
-use swarm_types::id::{NodeId, ServiceId, TaskId};
+use swarm_types::id::{NodeId, TaskId};
 use swarm_types::service::Service;
-use swarm_types::task::origin;
+use swarm_types::task::origin::{self, Origin};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Task, TaskStatus};
 use swarm_types::time::Timestamp;
 
 use super::next::{Action, Pause, Situation, Succession, next};
-use super::state::{Slot, key_of};
+use super::state::{Slot, SlotId, key_of, slot_of};
 use super::{Budget, Cause, awaited};
 use crate::context::Context;
 use crate::job;
@@ -40,25 +40,18 @@ pub(crate) enum Start {
     After(Timestamp),
 }
 
-/// Takes the next action of a slot for a cause. Returns what the slot waits for, or none if it has changed.
-pub(crate) fn change(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    budget: &mut Budget,
-    (service, key): (ServiceId, SlotKey),
-    cause: Cause,
-) -> Option<Pause> {
-    let slot = Slot::read(plan, &service, key);
-    plan.for_service(service, |plan| apply(plan, ctx, budget, (service, key), &slot, cause))
-        .unwrap_or(Some(Pause::Rest))
+/// Takes the next action of a slot for a cause.
+pub(crate) fn change(plan: &mut Plan, ctx: &mut Context<'_>, id: SlotId, cause: Cause) {
+    let slot = Slot::read(plan, &id.0, id.1);
+    plan.for_service(id.0, |plan| apply(plan, ctx, &mut Budget::default(), id, &slot, cause));
 }
 
-/// Does the same as [`change`] with a slot that has just been read.
-pub(super) fn apply(
+/// Does the same with counts that serve many slots. Returns what the slot waits for, or none if it has changed.
+pub(crate) fn apply(
     plan: &mut Plan,
     ctx: &mut Context<'_>,
     budget: &mut Budget,
-    (service, key): (ServiceId, SlotKey),
+    (service, key): SlotId,
     slot: &Slot,
     cause: Cause,
 ) -> Option<Pause> {
@@ -88,7 +81,7 @@ pub(super) fn apply(
             plan.put_task(Task { start_after: ctx.now, ..Task::clone(&new) }, Reason::AddressNeeded);
         }
         (Action::Fill(start, reason), Some(service)) => {
-            create(plan, ctx, service, key, Purpose::Fill, start, reason)
+            plan.put_task(new_task(plan, service, key, Purpose::Fill, start, reason, ctx), reason);
         }
         (Action::Replace(succession), Some(service)) => replace(plan, ctx, service, &succession),
         (Action::Relieve(succession), Some(service)) => {
@@ -104,43 +97,12 @@ pub(super) fn apply(
 
 /// Stops a task that must leave its node now, and replaces it if its slot allows that.
 pub(crate) fn evict(plan: &mut Plan, ctx: &mut Context<'_>, task: &Task, why: Unfit) {
-    change(plan, ctx, &mut Budget::default(), (task.service, key_of(task)), Cause::Evicted(task.id, why));
+    change(plan, ctx, slot_of(task), Cause::Evicted(task.id, why));
 }
 
 /// Stops a task in the transaction of a command that replaces its data. The loop fills its slot again.
 pub(crate) fn stop_for_data(draft: &mut Draft, task: &Task) {
     draft.put_task(Task { desired_state: task.desired_state.max(TaskState::Shutdown), ..task.clone() });
-}
-
-/// Creates a task for an empty slot.
-pub(crate) fn create(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    service: &Service,
-    key: SlotKey,
-    purpose: Purpose<'_>,
-    start: Start,
-    why: Reason,
-) {
-    let mut task = new_task(plan, service, key, purpose, start, ctx);
-    task.origin.cause = cause(why);
-    plan.put_task(task, why);
-}
-
-/// Creates the first task of a slot in the run for `due`, with the template of an `earlier` task of that run.
-pub(crate) fn create_in_run(
-    plan: &mut Plan,
-    ctx: &mut Context<'_>,
-    service: &Service,
-    key: SlotKey,
-    due: Timestamp,
-    earlier: Option<&Task>,
-) {
-    let mut task =
-        new_task(plan, service, key, earlier.map_or(Purpose::Fill, Purpose::Join), Start::Now, ctx);
-    job::run::assign(&mut task, due);
-    task.origin.cause = cause(Reason::RunBegun);
-    plan.put_task(task, Reason::RunBegun);
 }
 
 fn replace(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, succession: &Succession) {
@@ -177,8 +139,8 @@ fn cause(why: Reason) -> origin::Cause {
 fn successor(view: &View, ctx: &mut Context<'_>, service: &Service, succession: &Succession) -> Task {
     let &Succession { ref old, start, attempt, reason: why } = succession;
     let purpose = if why == Reason::SpecChanged { Purpose::Rollout } else { Purpose::Replace(old) };
-    let mut task = new_task(view, service, key_of(old), purpose, start, ctx);
-    (task.attempt, task.origin.cause) = (attempt, cause(why));
+    let mut task = new_task(view, service, key_of(old), purpose, start, why, ctx);
+    task.attempt = attempt;
     task.awaited = awaited::by_successor(view, service, old, why);
     if task.spec_version != service.spec_version {
         task.service_annotations = old.service_annotations.clone();
@@ -215,12 +177,14 @@ fn finish(plan: &mut Plan, service: &Service, task: &Task, why: Reason) {
     }
 }
 
-fn new_task(
+/// Returns a task for a slot, which is not in the plan yet.
+pub(crate) fn new_task(
     view: &View,
     service: &Service,
     key: SlotKey,
     purpose: Purpose<'_>,
     start: Start,
+    why: Reason,
     ctx: &mut Context<'_>,
 ) -> Task {
     let template = template::choose(view, service, key, purpose);
@@ -239,6 +203,7 @@ fn new_task(
         spec: pinned::loosen(view, service, key.slot, template.spec),
         spec_version: template.version,
         release_number: template.release_number,
+        origin: Origin { cause: cause(why), ..Origin::default() },
         desired_state,
         start_after,
         status: TaskStatus {

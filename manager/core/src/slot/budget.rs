@@ -8,10 +8,10 @@
 //! Each claim has its own limit, but all of them count the same replicas. So however many act at once, no more replicas are
 //! down than the largest limit allows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarm_types::id::ServiceId;
+use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
 use swarm_types::task::state::TaskState;
@@ -19,7 +19,6 @@ use swarm_types::time::Timestamp;
 
 use super::Pause;
 use super::state::{Handover, Slot, Stage, State, of_service};
-use super::turns::Turns;
 use crate::plan::Plan;
 use crate::store::View;
 use crate::task::rules::{policy, waits_for_period};
@@ -161,5 +160,100 @@ impl Budget {
     }
 }
 
+/// Number of services that may be between the stop of an old task and the start of its successor on one node.
+const AT_ONCE: usize = 4;
+/// Time after which a stop, a start or a preparation no longer counts: it then waits for the program or the registry, not
+/// for the node.
+const LONGEST: Duration = Duration::from_secs(1);
+/// Longest time for which a prepared task waits for the preparation of others.
+const YIELDS: Duration = Duration::from_secs(30);
+
+/// Work of a node on updates.
+#[derive(Debug, Clone, Default)]
+struct Work {
+    /// Services that have a turn, with its end.
+    turns: BTreeMap<ServiceId, Timestamp>,
+    /// Services with a new task that is being prepared.
+    preparing: BTreeSet<ServiceId>,
+    /// Time at which the last new task became ready.
+    prepared_at: Timestamp,
+}
+
+/// The turns of the nodes: a node stops no more tasks for updates than it can replace right away.
+///
+/// Services update independently. Without a limit, a deploy of hundreds of them would stop all old tasks at once, and each
+/// service would be down until the node had got to its new one. For the same reason a node that prepares many new tasks
+/// does that first, while the old ones still serve.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Turns {
+    /// Nodes that the present plan has read.
+    current: BTreeMap<NodeId, Work>,
+    waiting: BTreeMap<NodeId, BTreeSet<ServiceId>>,
+}
+
+impl Turns {
+    /// Begins a plan.
+    pub(super) fn begin(&mut self) {
+        self.current.clear();
+    }
+
+    /// Returns the services that wait for a node on which a task has changed.
+    pub(crate) fn woken(&mut self, node: &NodeId) -> BTreeSet<ServiceId> {
+        self.waiting.remove(node).unwrap_or_default()
+    }
+
+    /// Takes a turn for `new`, which is prepared, so that its predecessor may stop.
+    ///
+    /// # Errors
+    /// Returns the latest time for another attempt if the node has no turn left.
+    pub(super) fn take(&mut self, view: &View, new: &Task, now: Timestamp) -> Result<(), Timestamp> {
+        let work = self.current.entry(new.node).or_insert_with(|| Work::read(view, &new.node, now));
+        if let Some(end) = work.busy_until(new).filter(|end| *end > now) {
+            self.waiting.entry(new.node).or_default().insert(new.service);
+            return Err(end);
+        }
+        work.turns.insert(new.service, now.plus(LONGEST));
+        Ok(())
+    }
+}
+
+impl Work {
+    fn read(view: &View, node: &NodeId, now: Timestamp) -> Work {
+        let mut work = Work::default();
+        for new in view.tasks_on_node(node).filter(|task| task.is_wanted() && !task.relieves.is_empty()) {
+            if new.status.state < TaskState::Ready {
+                work.preparing.insert(new.service);
+            }
+            if new.status.state != TaskState::Ready {
+                continue;
+            }
+            work.prepared_at = work.prepared_at.max(new.status.applied_at);
+            let since = match view.task(&new.relieves) {
+                Some(old) if old.is_wanted() => continue,
+                Some(old) if old.is_live() => old.meta.updated_at,
+                Some(_) | None => new.meta.updated_at,
+            };
+            if since.plus(LONGEST) > now {
+                let end = work.turns.entry(new.service).or_default();
+                *end = since.plus(LONGEST).max(*end);
+            }
+        }
+        work
+    }
+
+    /// Returns the time until which the work for other services delays `new`, unless it ends earlier.
+    fn busy_until(&self, new: &Task) -> Option<Timestamp> {
+        if self.turns.contains_key(&new.service) {
+            return None;
+        }
+        let switching = self.turns.values().min().copied().filter(|_| self.turns.len() >= AT_ONCE);
+        let others = self.preparing.len() - usize::from(self.preparing.contains(&new.service));
+        let preparing = self.prepared_at.plus(LONGEST).min(new.status.applied_at.plus(YIELDS));
+        switching.max((others >= AT_ONCE).then_some(preparing))
+    }
+}
+
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod turn_tests;

@@ -14,19 +14,17 @@ use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::scaling::Scaling;
-use super::state::{Slot, key_of};
+use super::state::{Slot, SlotId, slot_of};
 use super::{Budget, Pause, action, departure};
 use crate::context::Context;
-use crate::control_loop::{ControlLoop, Wake};
+use crate::control_loop::{ControlLoop, Wake, take_due};
 use crate::node::absence::is_lost;
 use crate::plan::Plan;
 use crate::service::rebalance::Rebalancer;
 use crate::service::update::Update;
-use crate::store::{Event, Object, SlotKey, View};
+use crate::store::{Event, Object, View};
 use crate::task::rules::{Unfit, has_closed_port, policy};
 use crate::volume::standby::switchover::held_on;
-
-type SlotId = (ServiceId, SlotKey);
 
 /// The control loop.
 #[derive(Debug, Clone)]
@@ -219,10 +217,6 @@ impl Agenda {
     }
 }
 
-fn slot_of(task: &Task) -> SlotId {
-    (task.service, key_of(task))
-}
-
 /// True if the task is on its way or runs, and gives its slot nothing to do, as most do.
 fn is_plain(task: &Task) -> bool {
     task.desired_state == TaskState::Running
@@ -239,12 +233,4 @@ fn is_as_fit(old: &Node, new: &Node) -> bool {
         && old.status.addr == new.status.addr
         && old.spec == new.spec
         && old.description == new.description
-}
-
-/// Removes the timers that have expired, and returns their subjects.
-fn take_due<T: Ord>(timers: &mut BTreeSet<(Timestamp, T)>, now: Timestamp) -> impl Iterator<Item = T> {
-    std::iter::from_fn(move || {
-        timers.first().filter(|(at, _)| *at <= now)?;
-        timers.pop_first().map(|(_, subject)| subject)
-    })
 }

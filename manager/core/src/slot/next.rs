@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_types::defaults;
-use swarm_types::id::NodeId;
+use swarm_types::id::{NodeId, TaskId};
 use swarm_types::node::NodeState;
 use swarm_types::service::Service;
 use swarm_types::task::policy::RestartCondition;
@@ -26,19 +26,55 @@ use super::budget::Claim;
 use super::proof::may_fit_elsewhere;
 use super::state::{Handover, Slot, Stage, State, Why, continues, ended_by_itself, key_of};
 use super::succession::{has_room, may_overlap};
-use super::{Cause, Urgency, backoff};
 use crate::node::absence::{is_away, is_lost};
 use crate::reason::Reason;
-use crate::service::template::{self, Purpose};
+use crate::service::template;
+use crate::service::template::Purpose;
 use crate::store::{SlotKey, View};
 use crate::task::dirty::is_dirty;
-use crate::task::rules::fits_forever;
-use crate::task::rules::starts_first;
-use crate::task::rules::{Decision, Unfit, decide, unfit};
+use crate::task::rules::{Decision, Unfit, back_off, decide, fits_forever, starts_first, unfit};
 use crate::volume::standby::failover::has_failed_over;
 
 /// Time beyond the grace period for withdrawing a task from the networks, killing it, and reporting its end.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
+
+/// Why a slot should change. It is not stored: its source derives it again in each pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Nothing outside the slot: only restarts and starts may be due.
+    None,
+    /// The service needs this slot.
+    Added,
+    /// The slot is no longer needed.
+    Removed(Reason),
+    /// The node of its running task is down. The task may still serve there, and cannot be stopped.
+    Lost,
+    /// Its task must leave a node that is reachable, and may wait for a successor.
+    Drained(Unfit),
+    /// This task must stop now.
+    Evicted(TaskId, Unfit),
+    /// The update has reached the slot. `retry`: the start and the counter of a successor after an earlier one has failed.
+    Outdated { urgency: Urgency, retry: Option<(Timestamp, Attempt)> },
+    /// The update lets its new task take over when that can.
+    Updating,
+    /// The replica should move to a better node.
+    Rebalance,
+    /// The update or the rebalancer gives up the successor.
+    Withdrawn(Reason),
+    /// The successor can only get the address of the old task.
+    AddressNeeded,
+}
+
+/// What an update risks in an outdated slot. It takes the slots in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// The slot serves no clients, so it is updated regardless of the parallelism.
+    Idle,
+    /// The slot is about to serve again with a template that works, as after a reboot.
+    Recovering,
+    /// The slot serves, or has ended without a fault.
+    Serving,
+}
 
 /// What to do in a slot.
 #[derive(Debug, Clone)]
@@ -254,7 +290,7 @@ impl Situation<'_> {
             }
             Decision::At(at, attempt) => {
                 let attempt = self.carry_over(service, task, attempt);
-                let (at, attempt) = backoff::extend(self.view, task, at, attempt);
+                let (at, attempt) = back_off(self.view, task, at, attempt);
                 replace(if at <= self.now { Start::Now } else { Start::After(at) }, attempt)
             }
         }

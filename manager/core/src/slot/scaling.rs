@@ -6,262 +6,228 @@
 //! Start:   [`Scaling::plan`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
+use swarm_types::node::NodeState;
 use swarm_types::service::pre_deploy::Step;
 use swarm_types::service::{Mode, Service};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
-use super::state::{Slot, key_of, numbered, on_node};
-use super::{Budget, Cause, mode};
+use super::state::{Slot, SlotId, numbered, on_node, slot_of};
+use super::{Cause, change};
 use crate::context::Context;
 use crate::control_loop::{ControlLoop, Wake};
 use crate::job;
+use crate::node::absence::is_lost;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::store::{Event, Object};
-use crate::store::{SlotKey, View};
+use crate::slot::proof::{Monitor, is_broken};
+use crate::store::{Event, Object, View};
+use crate::task::rules::belongs_on;
 
-/// Keeps the active slots, so that a service of a million tasks is not walked for each event, and the
-/// objects to check next.
+/// Keeps the active slots, so that a service of a million tasks is not walked for each event, and the objects to check next.
 #[derive(Debug, Clone, Default)]
 pub struct Scaling {
-    /// Active numbered slots of every replicated service; no entry means none.
+    /// Active numbered slots of every service; no entry means none.
     active: BTreeMap<ServiceId, BTreeSet<u64>>,
-    globals: BTreeSet<ServiceId>,
-    dirty_slots: BTreeSet<(ServiceId, SlotKey)>,
+    dirty_slots: BTreeSet<SlotId>,
     dirty_services: BTreeSet<ServiceId>,
     dirty_nodes: BTreeSet<NodeId>,
 }
 
-/// New slots of one plan.
-struct Growth {
-    /// Number of slots that may still be created.
-    allowed: usize,
-    /// Services that get more slots in the next plan.
-    unfinished: BTreeSet<ServiceId>,
-}
-
 impl ControlLoop for Scaling {
     fn restore(view: &View) -> Self {
-        let mut this = Self::default();
-        for service in view.services() {
-            this.notice_service(service);
-        }
-        for task in view.tasks() {
-            this.dirty_slots.insert((task.service, key_of(task)));
-            this.dirty_services.insert(task.service);
-        }
-        this
+        let dirty_slots = view.tasks().map(|task| slot_of(task)).collect();
+        let dirty_services = view.services().map(|service| service.id).collect();
+        Scaling { dirty_slots, dirty_services, ..Scaling::default() }
     }
 
     fn observe(&mut self, event: &Event) {
-        match event {
-            Event::Created(object) | Event::Deleted(object) => self.notice(object),
-            Event::Updated { old, new } => match (old, new) {
-                (Object::Task(old), Object::Task(new)) if same_for_us(old, new) => {}
-                (_, new) => self.notice(new),
-            },
+        let outline = |task: &Task| (task.desired_state, task.is_live(), task.node);
+        match (event, event.latest()) {
+            (Event::Updated { old: Object::Task(old), .. }, Object::Task(new))
+                if outline(old) == outline(new) => {}
+            (_, Object::Task(task)) => drop(self.dirty_slots.insert(slot_of(task))),
+            (_, Object::Service(service)) => drop(self.dirty_services.insert(service.id)),
+            (_, Object::Node(node)) => drop(self.dirty_nodes.insert(node.id)),
+            _ => {}
         }
     }
 
     fn plan(&mut self, plan: &mut Plan, ctx: &mut Context<'_>) -> Wake {
+        self.collect(plan);
         // The allocator and the scheduler each change a new task once more. If the plan has room for that, the task is
         // written to the log once instead of three times, and starts before the last one is created.
-        let mut growth = Growth { allowed: (plan.room() / 3).max(1), unfinished: BTreeSet::new() };
-        let wake = self.plan_dirty(plan, ctx, &mut growth);
-        if growth.unfinished.is_empty() {
-            return wake;
+        let mut growth = (plan.room() / 3).max(1);
+        for id in std::mem::take(&mut self.dirty_services) {
+            if plan.is_full()
+                || plan.for_service(id, |plan| self.scale(plan, ctx, id, &mut growth)) == Some(false)
+            {
+                self.dirty_services.insert(id);
+            }
         }
-        self.dirty_services.append(&mut growth.unfinished);
-        Wake::Now
+        while !plan.is_full()
+            && let Some(slot) = self.dirty_slots.pop_first()
+        {
+            plan.for_service(slot.0, |plan| fill_node(plan, ctx, slot));
+        }
+        if self.dirty_services.is_empty() && self.dirty_slots.is_empty() { Wake::Never } else { Wake::Now }
     }
 }
 
 impl Scaling {
-    fn plan_dirty(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, growth: &mut Growth) -> Wake {
-        while let Some((service, key)) = self.dirty_slots.pop_first() {
-            self.read_slot(plan, &service, key);
-        }
-        for node in std::mem::take(&mut self.dirty_nodes) {
-            for service in &self.globals {
-                self.dirty_slots.insert((*service, on_node(node)));
+    /// Reads the numbered slots that have changed. Only slots on nodes stay dirty.
+    fn collect(&mut self, view: &View) {
+        for (service, key) in
+            self.dirty_slots.extract_if(.., |(id, key)| key.slot != 0 || view.service(id).is_none())
+        {
+            self.dirty_services.insert(service);
+            let active = self.active.entry(service).or_default();
+            if key.slot != 0 && Slot::read(view, &service, key).is_active() {
+                active.insert(key.slot);
+            } else {
+                active.remove(&key.slot);
             }
         }
-        while let Some(id) = self.dirty_services.pop_first() {
-            let done = plan.for_service(id, |plan| self.scale(plan, ctx, id, growth)).unwrap_or(true);
-            if !done {
-                self.dirty_services.insert(id);
-                return Wake::Now;
+        let nodes = std::mem::take(&mut self.dirty_nodes);
+        if !nodes.is_empty() {
+            for service in view.services().filter(|service| service.spec.mode.is_per_node()) {
+                self.dirty_slots.extend(nodes.iter().map(|node| (service.id, on_node(*node))));
             }
-        }
-        while let Some((id, key)) = self.dirty_slots.pop_first() {
-            if plan.is_full() {
-                self.dirty_slots.insert((id, key));
-                return Wake::Now;
-            }
-            let is_filled = |service: &Arc<Service>| !service.is_scheduled() && !service.is_unreleased();
-            if let Some(service) = plan.service(&id).cloned().filter(is_filled) {
-                plan.for_service(id, |plan| fill_node(plan, ctx, &service, key));
-            }
-        }
-        Wake::Never
-    }
-
-    /// Adds and removes the slots of a service. Returns false if the plan was full before the last.
-    fn scale(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId, growth: &mut Growth) -> bool {
-        match plan.service(&id).cloned() {
-            None if Step::of(&id).is_some() => true,
-            Some(service) if service.is_unreleased() => true,
-            None => self.remove_all(plan, ctx, id),
-            // Its runs create its tasks.
-            Some(service) if service.is_scheduled() => true,
-            Some(service) => match service.spec.mode {
-                Mode::Replicated { replicas } => self.replicate(plan, ctx, &service, replicas, growth),
-                Mode::ReplicatedJob { completions, concurrent } => {
-                    job::task::replicate(plan, ctx, &service, completions, concurrent)
-                }
-                Mode::Global | Mode::GlobalJob => self.sweep(plan, &service),
-            },
         }
     }
 
-    fn notice(&mut self, object: &Object) {
-        match object {
-            Object::Service(service) => self.notice_service(service),
-            Object::Node(node) => {
-                self.dirty_nodes.insert(node.id);
+    /// Adds and removes the slots of a service. `growth`: the number that the plan may still add. False if some are left.
+    fn scale(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId, growth: &mut usize) -> bool {
+        let Some(service) = plan.service(&id).cloned() else {
+            self.active.remove(&id);
+            return Step::of(&id).is_some() || remove_all(plan, ctx, id);
+        };
+        match service.spec.mode {
+            _ if !has_own_slots(&service) => true,
+            Mode::Replicated { replicas } => {
+                replicate(plan, ctx, &service, self.active.entry(id).or_default(), replicas, growth)
             }
-            Object::Task(task) => {
-                self.dirty_slots.insert((task.service, key_of(task)));
-                if task.slot != 0 {
-                    self.dirty_services.insert(task.service);
-                }
+            Mode::ReplicatedJob { completions, concurrent } => {
+                job::task::replicate(plan, ctx, &service, completions, concurrent)
             }
-            Object::Cluster(_)
-            | Object::Network(_)
-            | Object::Data(_)
-            | Object::Volume(_)
-            | Object::Stack(_) => {}
-        }
-    }
-
-    fn notice_service(&mut self, service: &Service) {
-        self.dirty_services.insert(service.id);
-        if service.spec.mode.is_per_node() {
-            self.globals.insert(service.id);
-        }
-    }
-
-    /// Updates the active slots with the state of a numbered slot; slots of global services are left to [`fill_node`].
-    fn read_slot(&mut self, plan: &Plan, service: &ServiceId, key: SlotKey) {
-        if key.slot == 0 {
-            // Handled after the services; the slots of a removed service are removed with it.
-            if let Some(node) = self.globals.contains(service).then_some(key.node) {
-                self.dirty_nodes.insert(node);
-            }
-            if plan.service(service).is_none() {
-                self.dirty_services.insert(*service);
-            }
-            return;
-        }
-        let slots = self.active.entry(*service).or_default();
-        if Slot::read(plan, service, key).is_active() {
-            slots.insert(key.slot);
-        } else {
-            slots.remove(&key.slot);
-        }
-        if slots.is_empty() {
-            self.active.remove(service);
-        }
-    }
-
-    fn replicate(
-        &mut self,
-        plan: &mut Plan,
-        ctx: &mut Context<'_>,
-        service: &Arc<Service>,
-        replicas: u64,
-        growth: &mut Growth,
-    ) -> bool {
-        let active = self.active.entry(service.id).or_default();
-        let have = u64::try_from(active.len()).expect("a count fits 64 bits");
-        if have < replicas {
-            let missing = usize::try_from(replicas - have).unwrap_or(usize::MAX);
-            let wanted = missing.min(growth.allowed);
-            // No more than the plan can hold: the next pass creates the others.
-            let free: Vec<u64> = mode::lowest_free(active).take(wanted.min(plan.room())).collect();
-            for &number in &free {
-                change(plan, ctx, service.id, numbered(number), Cause::Added);
-                active.insert(number);
-            }
-            growth.allowed -= free.len();
-            if wanted < missing {
-                growth.unfinished.insert(service.id);
-            }
-            return free.len() == wanted;
-        }
-        let surplus = usize::try_from(have - replicas).unwrap_or(usize::MAX);
-        let mut left = surplus;
-        if surplus > 0 {
-            for number in mode::surplus(plan, service, active, surplus, ctx.now) {
-                if plan.is_full() {
-                    break;
-                }
-                change(plan, ctx, service.id, numbered(number), Cause::Removed(Reason::ScaledDown));
-                active.remove(&number);
-                left -= 1;
+            Mode::Global | Mode::GlobalJob => {
+                self.dirty_slots.extend(plan.nodes().map(|node| (id, on_node(node.id))));
+                self.dirty_slots.extend(plan.tasks_of_service(&id).map(|task| slot_of(task)));
+                true
             }
         }
-        left == 0
-    }
-
-    /// Marks the slots of a global service: one for each node.
-    fn sweep(&mut self, plan: &Plan, service: &Service) -> bool {
-        self.dirty_slots.extend(plan.nodes().map(|n| (service.id, on_node(n.id))));
-        self.dirty_slots.extend(plan.tasks_of_service(&service.id).map(|t| (service.id, key_of(t))));
-        true
-    }
-
-    fn remove_all(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, service: ServiceId) -> bool {
-        self.globals.remove(&service);
-        let kept = plan.tasks_of_service(&service).filter(|task| task.desired_state < TaskState::Remove);
-        let keys = BTreeSet::from_iter(kept.take(plan.room() + 1).map(|task| key_of(task)));
-        for key in keys {
-            if plan.is_full() {
-                return false;
-            }
-            change(plan, ctx, service, key, Cause::Removed(Reason::ServiceRemoved));
-        }
-        self.active.remove(&service);
-        // More tasks than were read may be left.
-        !plan.is_full()
     }
 }
 
-fn change(plan: &mut Plan, ctx: &mut Context<'_>, service: ServiceId, key: SlotKey, cause: Cause) {
-    super::change(plan, ctx, &mut Budget::default(), (service, key), cause);
+/// False while the service waits for its first release, and if the runs of a schedule create its tasks.
+fn has_own_slots(service: &Service) -> bool {
+    !service.is_unreleased() && !service.is_scheduled()
 }
 
-/// True if a change of a task cannot affect its slot or service, as with most events.
-fn same_for_us(old: &Task, new: &Task) -> bool {
-    old.desired_state == new.desired_state
-        && old.status.state.is_terminal() == new.status.state.is_terminal()
-        && old.node == new.node
+fn replicate(
+    plan: &mut Plan,
+    ctx: &mut Context<'_>,
+    service: &Service,
+    active: &mut BTreeSet<u64>,
+    replicas: u64,
+    growth: &mut usize,
+) -> bool {
+    let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
+    let added = replicas.saturating_sub(active.len()).min(*growth).min(plan.room());
+    for number in Vec::from_iter(lowest_free(active).take(added)) {
+        change(plan, ctx, (service.id, numbered(number)), Cause::Added);
+        active.insert(number);
+    }
+    *growth -= added;
+    if active.len() > replicas {
+        for number in surplus(plan, service, active, active.len() - replicas, ctx.now) {
+            if plan.is_full() {
+                break;
+            }
+            change(plan, ctx, (service.id, numbered(number)), Cause::Removed(Reason::ScaledDown));
+            active.remove(&number);
+        }
+    }
+    active.len() == replicas
+}
+
+fn remove_all(plan: &mut Plan, ctx: &mut Context<'_>, service: ServiceId) -> bool {
+    let kept = plan.tasks_of_service(&service).filter(|task| task.desired_state < TaskState::Remove);
+    for slot in BTreeSet::from_iter(kept.take(plan.room()).map(|task| slot_of(task))) {
+        change(plan, ctx, slot, Cause::Removed(Reason::ServiceRemoved));
+    }
+    !plan.is_full()
 }
 
 /// Adds the slot of a global service on a node that takes tasks and fits, and removes that on a removed node.
-fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, key: SlotKey) {
-    match service.spec.mode {
-        Mode::Global => {}
-        Mode::GlobalJob => return job::task::fill_node(plan, ctx, service, key),
-        Mode::Replicated { .. } | Mode::ReplicatedJob { .. } => return,
+fn fill_node(plan: &mut Plan, ctx: &mut Context<'_>, slot @ (id, key): SlotId) {
+    let Some(service) = plan.service(&id).filter(|service| has_own_slots(service)).cloned() else { return };
+    match (service.spec.mode, plan.node(&key.node)) {
+        (Mode::GlobalJob, _) => job::task::fill_node(plan, ctx, &service, key),
+        (Mode::Global, None) => change(plan, ctx, slot, Cause::Removed(Reason::NodeGone)),
+        (Mode::Global, Some(node)) if belongs_on(&service, node) => change(plan, ctx, slot, Cause::Added),
+        _ => {}
     }
-    match plan.node(&key.node) {
-        None => change(plan, ctx, service.id, key, Cause::Removed(Reason::NodeGone)),
-        Some(node) if mode::belongs_on(service, node) => change(plan, ctx, service.id, key, Cause::Added),
-        Some(_) => {}
+}
+
+/// Returns the slot numbers from 1 on that are not active, lowest first.
+pub(crate) fn lowest_free(active: &BTreeSet<u64>) -> impl Iterator<Item = u64> {
+    // Usually no number is missing, and a service that grows by many plans is not walked for each.
+    let is_dense = |last: &&u64| active.first() == Some(&1) && usize::try_from(**last) == Ok(active.len());
+    let first = active.last().filter(is_dense).map_or(1, |last| last + 1);
+    let mut taken = active.range(first..).copied().peekable();
+    (first..).filter(move |n| {
+        while taken.peek().is_some_and(|t| t < n) {
+            taken.next();
+        }
+        taken.peek() != Some(n)
+    })
+}
+
+/// Returns the `count` slots to remove first, in Docker Swarm's order: those that are broken or have no running task,
+/// then those on the nodes with the most tasks of the service; the higher number if nodes are equal.
+fn surplus(view: &View, service: &Service, active: &BTreeSet<u64>, count: usize, now: Timestamp) -> Vec<u64> {
+    let monitor = Monitor::of(view, service);
+    let mut idle = BTreeSet::new();
+    let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
+    for &number in active {
+        let slot = Slot::read(view, &service.id, numbered(number));
+        let is_reachable = |t: &Task| view.node(&t.node).is_some_and(|n| n.status.state != NodeState::Down);
+        let running =
+            slot.wanted().find(|t| t.status.state == TaskState::Running && !is_lost(t) && is_reachable(t));
+        match running.filter(|_| !is_broken(monitor, &slot, now)) {
+            Some(task) => by_node.entry(task.node).or_default().insert(number),
+            None => idle.insert(number),
+        };
+    }
+    let mut first: Vec<u64> = idle.into_iter().rev().take(count).collect();
+    // (tasks on the node, its highest slot, node): the greatest entry loses its highest slot.
+    let rank = |slots: &BTreeSet<u64>| slots.last().map(|&top| (slots.len(), top));
+    let mut queue: BTreeSet<((usize, u64), NodeId)> =
+        by_node.iter().filter_map(|(node, slots)| Some((rank(slots)?, *node))).collect();
+    while first.len() < count {
+        let Some((_, node)) = queue.pop_last() else { break };
+        let Some(slots) = by_node.get_mut(&node) else { continue };
+        first.extend(slots.pop_last());
+        queue.extend(rank(slots).map(|rank| (rank, node)));
+    }
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gaps_are_filled_first() {
+        let free = |taken: &[u64]| lowest_free(&taken.iter().copied().collect()).take(3).collect::<Vec<_>>();
+        assert_eq!(free(&[]), [1, 2, 3]);
+        assert_eq!(free(&[1, 2]), [3, 4, 5]);
+        assert_eq!(free(&[1, 3]), [2, 4, 5]);
+        assert_eq!(free(&[0, 2]), [1, 3, 4]);
+        assert_eq!(free(&[2, 3, 9]), [1, 4, 5]);
     }
 }

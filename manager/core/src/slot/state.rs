@@ -105,6 +105,14 @@ pub struct Slot {
     pub tasks: Vec<Arc<Task>>,
 }
 
+/// A slot of a service.
+pub(crate) type SlotId = (ServiceId, SlotKey);
+
+/// Returns the slot of a task with its service.
+pub(crate) fn slot_of(task: &Task) -> SlotId {
+    (task.service, key_of(task))
+}
+
 /// Returns the slot of a task: its number, or its node in a global service.
 pub fn key_of(task: &Task) -> SlotKey {
     SlotKey::of(task)

@@ -8,13 +8,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use swarm_types::defaults::BACKOFF_RESET;
 use swarm_types::node::{Availability, Node, NodeState};
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::placement::Constraint;
 use swarm_types::task::policy::{RestartCondition, RestartPolicy, UpdateOrder, UpdatePolicy};
 use swarm_types::task::state::TaskState;
 use swarm_types::task::{Attempt, Task, TaskSpec};
-use swarm_types::time::Timestamp;
+use swarm_types::time::{Timestamp, doubled};
 
 use crate::node::absence::{NODE_DOWN, SHUTTING_DOWN, has_left};
 use crate::reason::Reason;
@@ -120,6 +121,11 @@ pub fn fits_forever(spec: &TaskSpec, node: &Node) -> bool {
     broken_constraint(spec, node).is_none() && runs_on(spec, node)
 }
 
+/// True if a task of a global service may start on the node. An existing one may stay longer: see [`unfit`].
+pub fn belongs_on(service: &Service, node: &Node) -> bool {
+    node.takes(&service.spec.task.container) && fits_forever(&service.spec.task, node)
+}
+
 /// True if a release without port sources has stored a restricted port of the task as port 0. An upgrade of the node does not
 /// open it, so the task needs a replacement, if its restart policy allows one.
 pub(crate) fn has_closed_port(task: &Task) -> bool {
@@ -205,6 +211,37 @@ fn next_attempt(before: Attempt, policy: &RestartPolicy, ended: Timestamp) -> At
         Attempt { count: before.count.saturating_add(1), ..before }
     }
 }
+
+/// Shortest delay that has grown: doubling would not lengthen a delay of zero.
+const LEAST: Duration = Duration::from_secs(1);
+
+/// Returns the start and the counter of the replacement of `task`, given those that [`decide`] yields. The delay grows
+/// while the tasks of a slot keep failing.
+pub(crate) fn back_off(view: &View, task: &Task, at: Timestamp, attempt: Attempt) -> (Timestamp, Attempt) {
+    let (policy, status) = (&task.spec.restart, &task.status);
+    // The program did not fail: its node stopped it.
+    if status.state == TaskState::Shutdown {
+        return (at, attempt);
+    }
+    let limit = policy.max_delay.or_else(|| Some(view.cluster()?.spec.restart_max_delay)).unwrap_or_default();
+    if limit <= policy.delay || status.state == TaskState::Complete {
+        return (at, Attempt { failures: 0, ..attempt });
+    }
+    let has_lasted =
+        !status.running_since.is_zero() && status.applied_at.since(status.running_since) >= BACKOFF_RESET;
+    let earlier = if has_lasted { 0 } else { task.attempt.failures };
+    let delay = match earlier.checked_sub(1) {
+        None => policy.delay,
+        Some(more) => doubled(policy.delay.saturating_mul(2).max(LEAST), more, limit),
+    };
+    let extra = delay.min(limit).saturating_sub(policy.delay);
+    // Waiting is not part of the restart window, or `max_attempts` would never be reached.
+    let window_start = attempt.window_start.plus(extra);
+    (at.plus(extra), Attempt { failures: earlier.saturating_add(1), window_start, ..attempt })
+}
+
+#[cfg(test)]
+mod backoff_tests;
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use swarm_manager_core::service::rollout::{self, Since};
-use swarm_manager_core::service::update::trial;
+use swarm_manager_core::service::update::trial_phase;
 use swarm_proto::v1;
 use swarm_types::id::ServiceId;
 use swarm_types::service::rollout::Rollout;
@@ -66,7 +66,7 @@ fn read(shared: &Shared, service: &ServiceId, since: Since) -> (v1::Rollout, Dur
     let service = view.service(service);
     let (rollout, changes_at) =
         service.map(|service| rollout::read(&view, service, since, now)).unwrap_or_default();
-    let phase = service.and_then(|service| trial::phase(&view, service, now));
+    let phase = service.and_then(|service| trial_phase(&view, service, now));
     let rollout = v1::Rollout::from(&rollout).with_trial(phase);
     (rollout, changes_at.map_or(READ_EVERY, |at| at.since(now).min(READ_EVERY)))
 }

@@ -18,8 +18,9 @@ use std::time::Duration;
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::service::dependency;
 use swarm_manager_core::service::rollout::{self, Since};
-use swarm_manager_core::slot::{mode, state::Slot};
+use swarm_manager_core::slot::state::Slot;
 use swarm_manager_core::store::{SlotKey, View};
+use swarm_manager_core::task::rules::belongs_on;
 use swarm_manager_raft::MemberRole;
 use swarm_types::id::{NodeId, ServiceId};
 use swarm_types::node::{Availability, NodeState, Role};
@@ -135,7 +136,7 @@ fn service(view: &View, service: &Service) -> Result<(), String> {
         }
         Mode::Replicated { .. } | Mode::ReplicatedJob { .. } | Mode::GlobalJob => Ok(()),
         Mode::Global => {
-            let mut missing = view.nodes().filter(|n| mode::belongs_on(service, n));
+            let mut missing = view.nodes().filter(|n| belongs_on(service, n));
             match missing.find(|n| !filled.iter().any(|key| key.node == n.id)) {
                 Some(node) => Err(format!("{name} is not on {}", node.id)),
                 None => Ok(()),

@@ -11,7 +11,7 @@ use swarm_types::job::schedule::Overlap;
 use swarm_types::service::{Mode, Service};
 use swarm_types::time::Timestamp;
 
-use super::progress::may_run;
+use crate::job::task::may_run;
 use crate::store::View;
 
 /// Most missed times that are counted after one outage, so that a long one costs no more than a short one.

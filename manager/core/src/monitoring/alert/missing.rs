@@ -3,7 +3,7 @@
 //! Reads:   services, their tasks, nodes; which tasks are starting.
 //! Writes:  nothing.
 //! Never:   counts a task that has done its work, or that a user has stopped, as missing.
-//! Start:   [`condition`], [`wanted`].
+//! Start:   [`condition()`], [`wanted`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use super::rule::Condition;
 use super::service::{is_failure, is_recent};
 use crate::node::absence::{has_left, is_lost};
 use crate::slot::condition::{self, Obstacle, Standing, classify};
-use crate::slot::mode::belongs_on;
 use crate::slot::state::{Slot, of_service, on_node};
 use crate::store::View;
+use crate::task::rules::belongs_on;
 
 /// Time for which tasks are missing before that is an alert, and the same during an update without any running task.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -22,9 +22,9 @@ use crate::monitoring::why::{Query, task_name};
 use crate::slot::condition::{
     Obstacle, Standing, State, classify, has_failed, is_any_stopping, runs, serves,
 };
-use crate::slot::mode::belongs_on;
 use crate::slot::state::{self as slot, Slot};
 use crate::store::View;
+use crate::task::rules::belongs_on;
 use crate::volume::awaited;
 
 /// Time for which a task may have no node. It is the same as for a rollout.

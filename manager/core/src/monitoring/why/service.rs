@@ -23,9 +23,9 @@ use crate::scheduler::feasibility::no_room_for;
 use crate::service::rebalance;
 use crate::service::rollout::{self, Since};
 use crate::slot::condition::runs;
-use crate::slot::mode::belongs_on;
 use crate::slot::state::{Slot, key_of, on_node};
 use crate::store::View;
+use crate::task::rules::belongs_on;
 
 pub(super) fn findings(query: &Query<'_>, service: &Service, verdict: &Verdict) -> Vec<Finding> {
     let view = query.view;

@@ -22,8 +22,8 @@ use crate::control_loop::Wake;
 use crate::node::absence::is_lost;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::slot::state::{Handover, Slot, State, Why, ended_by_itself, key_of};
-use crate::slot::{self, Budget, Cause};
+use crate::slot::state::{Handover, Slot, State, Why, ended_by_itself, key_of, slot_of};
+use crate::slot::{self, Cause};
 use crate::task::rules::unfit;
 
 /// Longest time for which a task waits for its reliever, which may pull a large image and pass a slow health check.
@@ -76,7 +76,7 @@ pub(super) fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &TaskId) -> St
 
 /// Lets the move go on, or gives it up.
 fn hand_over(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, old: &Task, new: &Task) -> Stage {
-    let (now, slot) = (ctx.now, (service.id, key_of(old)));
+    let (now, slot) = (ctx.now, slot_of(old));
     let limit = new.meta.created_at.plus(LONGEST);
     let is_possible = obstacle(plan, service).is_none()
         && steady_from(plan, service, Some(new.id)).is_some()
@@ -89,14 +89,14 @@ fn hand_over(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, old: &Ta
         (limit <= now).then_some("it did not start within 30 minutes")
     };
     if !is_possible || failure.is_some() {
-        slot::change(plan, ctx, &mut Budget::default(), slot, Cause::Withdrawn(Reason::Rebalancing));
+        slot::change(plan, ctx, slot, Cause::Withdrawn(Reason::Rebalancing));
         // Otherwise the same obstacle keeps the next move from beginning.
         if let Some(why) = failure.filter(|_| is_possible) {
             record(plan, new, now, why);
         }
         return Stage::Over;
     }
-    slot::change(plan, ctx, &mut Budget::default(), slot, Cause::Rebalance);
+    slot::change(plan, ctx, slot, Cause::Rebalance);
     Stage::UnderWay(service.id, Wake::At(limit))
 }
 

@@ -17,8 +17,7 @@ use super::{PATIENCE, Since};
 use crate::node::absence::{is_away, is_lost};
 use crate::service::update::is_held;
 use crate::slot::condition::{self, Obstacle, Standing, classify, serves};
-use crate::slot::state::ended_by_itself;
-use crate::slot::state::{Slot, of_service};
+use crate::slot::state::{Slot, ended_by_itself, of_service};
 use crate::store::View;
 use crate::task::dirty::is_current;
 

@@ -8,18 +8,20 @@
 use std::sync::Arc;
 
 use swarm_types::id::TaskId;
-use swarm_types::service::{Mode, Service};
+use swarm_types::service::release::TrialPhase;
+use swarm_types::service::{Mode, Service, UpdateState};
 use swarm_types::task::Task;
-use swarm_types::task::policy::UpdatePolicy;
+use swarm_types::task::policy::{FailureAction, UpdatePolicy};
 use swarm_types::time::Timestamp;
 
 use super::standing::{Outdated, Position, Reading, Standing, Turn};
-use super::trial::Batch;
-use crate::slot::proof::{Monitor, is_untried};
-use crate::slot::state::runs;
-use crate::slot::state::{Slot, key_of, of_service};
+use crate::node::absence::is_away;
+use crate::slot::proof::{Monitor, is_on_trial, is_untried, may_stay, proof};
+use crate::slot::state::{Slot, key_of, of_service, runs};
 use crate::slot::{Action, Cause, Pause, Situation, Urgency, next};
 use crate::store::{SlotKey, View};
+use crate::task::dirty::is_dirty;
+use crate::task::rules::waits_for_period;
 
 /// The sum of the [standings](Standing) of all slots.
 #[derive(Debug, Default)]
@@ -33,9 +35,9 @@ pub struct Progress {
     /// Running old tasks that have a new one beside them.
     pub(super) beside: Vec<Arc<Task>>,
     /// Why a new task has found no node for the monitoring period, although it may take the place of the old one.
-    pub(super) no_room: Option<String>,
+    no_room: Option<String>,
     /// One task from each slot in which a new one has ended by itself.
-    pub(super) failures: Vec<TaskId>,
+    failures: Vec<TaskId>,
     /// Number of slots that this update has replaced, or will replace.
     pub(super) total: u64,
     /// Number of slots that count against the parallelism.
@@ -143,10 +145,77 @@ impl Progress {
         (is_at_limit || is_rest_held) && self.next.is_none() && self.batch.phase.is_none()
     }
 
+    /// Returns why the update must pause or roll back, if it must.
+    pub(super) fn failure(&self, policy: &UpdatePolicy) -> Option<String> {
+        let ended = self.failures.first().filter(|_| self.has_failed(policy));
+        let why = ended.map(|task| format!("failure or early termination of task {task}"));
+        why.or_else(|| self.no_room.clone()).filter(|_| policy.failure_action != FailureAction::Continue)
+    }
+
     /// True if more slots failed than the policy allows.
     pub(crate) fn has_failed(&self, policy: &UpdatePolicy) -> bool {
         // In thousandths of the slots, compared without dividing.
         let allowed = u64::from(policy.max_failure_permille).saturating_mul(self.total.max(1));
         (self.failures.len() as u64).saturating_mul(1000) > allowed
+    }
+}
+
+/// Returns the phase of the trial, if one is open.
+pub fn trial_phase(view: &View, service: &Service, now: Timestamp) -> Option<TrialPhase> {
+    let status = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
+    if !is_on_trial(view, service) {
+        return None;
+    }
+    Progress::read(view, service, status.started_at, now).batch.phase.or(Some(TrialPhase::Starting))
+}
+
+/// The slots of an open trial: those that have a task with the new template. It passes when each of them has run for the
+/// monitoring period after its health was confirmed, or has finished.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    has_passed_slot: bool,
+    /// True if a slot has no result yet.
+    has_open_slot: bool,
+    /// The longest wait of a running task without a result.
+    pub(super) phase: Option<TrialPhase>,
+    /// The next end of a monitoring period.
+    pub(super) next: Option<Timestamp>,
+}
+
+impl Batch {
+    /// Adds a slot. True if it belongs to the batch.
+    pub(super) fn add(&mut self, reading: &Reading<'_>, slot: &Slot) -> bool {
+        let &Reading { view, service, monitor, started, now } = reading;
+        let current = || slot.tasks.iter().filter(|task| !is_dirty(view, task, service));
+        let passed_at = |task: &Task| proof(view, task, monitor, now);
+        if current().filter_map(|task| passed_at(task)).any(|at| at >= started) {
+            self.has_passed_slot = true;
+            return true;
+        }
+        let Some(new) = current().rfind(|task| task.is_wanted()) else { return false };
+        let keeps_old = slot.wanted().any(|old| is_dirty(view, old, service) && may_stay(view, old, new));
+        // The update tolerates this failure, or it is about to end.
+        let has_failed = reading.failures(slot).next().is_some();
+        let lacks_place = new.status.wait().is_some();
+        // A repeated deploy needs a new result.
+        let has_passed_before = passed_at(new).is_some();
+        let is_absent =
+            lacks_place || waits_for_period(new) || !keeps_old && (has_failed || is_away(view, new));
+        if has_passed_before || is_absent {
+            return false;
+        }
+        self.has_open_slot = true;
+        if runs(new) {
+            let phase =
+                if new.status.is_provisional() { TrialPhase::Confirming } else { TrialPhase::Monitoring };
+            self.phase = self.phase.max(Some(phase));
+            self.next = self.next.into_iter().chain(monitor.ends_at(new).filter(|at| *at > now)).min();
+        }
+        true
+    }
+
+    /// True if the trial is over.
+    pub(super) fn has_passed(&self) -> bool {
+        self.has_passed_slot && !self.has_open_slot
     }
 }

@@ -20,15 +20,12 @@ use swarm_types::time::Timestamp;
 use crate::node::absence::{is_away, is_lost};
 use crate::reason::Reason;
 use crate::scheduler::feasibility;
-use crate::slot::proof::{Monitor, has_no_place, is_broken, recovers};
-use crate::slot::state::runs;
-use crate::slot::state::{Handover, Slot, State, Why, is_done};
-use crate::slot::trial;
+use crate::slot::proof::{Monitor, has_no_place, is_broken, may_stay, recovers};
+use crate::slot::state::{Handover, Slot, State, Why, is_done, runs};
 use crate::slot::{Cause, Urgency};
 use crate::store::View;
 use crate::task::dirty::is_dirty;
-use crate::task::rules::fits_forever;
-use crate::task::rules::{Decision, decide, policy, waits_for_period};
+use crate::task::rules::{Decision, decide, fits_forever, policy, waits_for_period};
 
 /// Time after which a new task that waits for an address counts as one without a place. Addresses of other services are
 /// free again within 40 s.
@@ -195,7 +192,7 @@ impl Reading<'_> {
         cause: Cause,
         is_on_trial: bool,
     ) -> Standing {
-        let stays = is_on_trial && runs(new) && trial::may_stay(self.view, old, new);
+        let stays = is_on_trial && runs(new) && may_stay(self.view, old, new);
         // While the old task runs, earlier tries have had their turn.
         let turn = match runs(old) {
             true => self.turn(slot, new, &[new], None),

@@ -7,7 +7,7 @@ use swarm_types::node::{Availability, NodeState};
 use swarm_types::service::ServiceSpec;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::task::TaskSpec;
-use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::testing::{SpecBuilder, service};
 

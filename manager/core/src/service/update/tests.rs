@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_types::network::endpoint::Port;
 use swarm_types::node::Availability;
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::task::policy::UpdatePolicy;
+use swarm_types::task::policy::{FailureAction, UpdatePolicy};
 use swarm_types::task::policy::{RestartCondition, UpdateOrder};
 use swarm_types::testing::service;
 

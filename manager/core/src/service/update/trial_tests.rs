@@ -7,7 +7,7 @@ use swarm_types::container::{Mount, MountKind, Propagation, VolumeMount};
 use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, ServiceSpec};
-use swarm_types::task::policy::{RestartCondition, UpdateOrder};
+use swarm_types::task::policy::{FailureAction, RestartCondition, UpdateOrder};
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::{ContainerStatus, TaskStatus};
 use swarm_types::testing;
@@ -77,7 +77,7 @@ impl Web {
     }
 
     fn phase(&self) -> Option<TrialPhase> {
-        trial::phase(&self.world.view(), &self.service(), self.world.now)
+        trial_phase(&self.world.view(), &self.service(), self.world.now)
     }
 
     /// Changes the status of the youngest running task with the image `new`, as its node does.

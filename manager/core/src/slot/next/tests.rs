@@ -12,8 +12,8 @@ use swarm_types::testing;
 use super::*;
 use crate::context::Context;
 use crate::plan::Plan;
+use crate::slot::change;
 use crate::slot::state::numbered;
-use crate::slot::{Budget, change};
 use crate::store::Draft;
 
 const NOW: Timestamp = Timestamp(100_000);
@@ -135,13 +135,7 @@ fn checked(view: &View, cause: Cause) -> Action {
     let slot = Slot::read(view, &service.id, key);
     let action = next(&Situation { view, service: Some(service), key, slot: &slot, now: NOW }, cause);
     let (mut plan, mut ids) = (Plan::new(view.clone(), NOW), IdSource::new(Seed(1)));
-    change(
-        &mut plan,
-        &mut Context { now: NOW, ids: &mut ids },
-        &mut Budget::default(),
-        (service.id, key),
-        cause,
-    );
+    change(&mut plan, &mut Context { now: NOW, ids: &mut ids }, (service.id, key), cause);
     let serves = |view: &View| view.tasks().any(|task| task.is_up());
     let is_forced = matches!(
         cause,
