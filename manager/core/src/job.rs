@@ -5,7 +5,7 @@
 //! Never:   retries a task.
 //! Start:   [`run`].
 //!
-//! Files in reading order: `control.rs`, `run.rs`, `cronjob.rs`. In other crates: `types/src/job.rs`.
+//! Files in reading order: `control.rs`, `run.rs`, `task.rs`, `cronjob.rs`. In other crates: `types/src/job.rs`.
 
 pub mod control;
 pub(crate) mod cronjob;

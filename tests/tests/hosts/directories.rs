@@ -35,6 +35,9 @@ fn a_task_does_not_start_without_the_files_that_it_has_written() {
     h.refused("m1", &replace, "/db has files on w1, but directory");
     h.refused("m1", &replace.replace(" -q", " --dry-run"), "--start-empty");
 
+    until("the write is reported", || {
+        h.ctl("m1", "node update --dry-run --availability drain w1").out.contains("is on w1 (drained)")
+    });
     h.ok("m1", "node update --availability drain w1");
     until("the reader has moved", || h.running("m1", "idle").iter().any(|task| task.node == "m1"));
     until("the writer waits", || h.ctl("m1", "why db").out.contains("is on w1 (drained)"));
