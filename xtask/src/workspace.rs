@@ -60,6 +60,13 @@ pub fn build_all_tests() -> Result<Vec<TestBinary>> {
     Ok(binaries)
 }
 
+/// Builds the tests of the simulator and the stack model with full optimization, in a directory of their own.
+pub fn build_simulation() -> Result<Vec<TestBinary>> {
+    let mut command = program::cargo_command();
+    command.args(["build", "--profile", "simulation", "-p", "swarm-tests-sim", "--test", "sim"]);
+    test_binaries(command)
+}
+
 /// A compiled test binary.
 pub struct TestBinary {
     /// The name of its target. That of a library has underscores: `swarm_manager_core`.

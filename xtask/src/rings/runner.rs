@@ -127,7 +127,8 @@ pub fn run_long_form(binary: &str, args: &[&str], variables: &[(&str, &str)]) ->
     if let Some(own) = super::RINGS.iter().find(|ring| ring.has(binary)) {
         package::install(&[own.tools, own.servers].concat().concat())?;
     }
-    let binaries = workspace::build_all_tests()?;
+    let binaries =
+        if binary == "sim" { workspace::build_simulation()? } else { workspace::build_all_tests()? };
     let mut count = Count::default();
     for binary in workspace::named(&binaries, binary)? {
         let mut command = binary.command();
