@@ -244,7 +244,7 @@ pub struct ContainerStatus {
     pub attachments: Vec<Attachment>,
     /// TCP ports that the image exposes.
     pub exposed: Vec<u16>,
-    /// Ports on which the program has listened; none: the task has no network, or its node does not report them.
+    /// Ports on which the program has listened; none: the task has neither a network nor a health check, or its node does not report them.
     pub listening: Option<Box<Listening>>,
     /// Paths at which the image declares a volume, except those that are part of a mount.
     pub image_volumes: Vec<String>,
@@ -364,6 +364,10 @@ impl Task {
     /// while another task of its service [accepts them](Task::accepts_connections).
     pub fn is_closed(&self) -> bool {
         self.status.health().is_none() && self.status.listening().is_some_and(|listening| !listening.is_open)
+    }
+    /// True if its predecessor was healthy without listening on any port that its image exposes.
+    pub fn follows_worker(&self) -> bool {
+        self.awaited.as_ref().is_some_and(|awaited| awaited.ports.is_empty())
     }
     /// True if the task should run, now or later.
     pub fn is_wanted(&self) -> bool {

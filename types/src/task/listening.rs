@@ -87,7 +87,7 @@ impl Listening {
 /// Ports on which the predecessor of a task has listened. Without a health check, the task runs when it listens on them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AwaitedPorts {
-    /// The ports.
+    /// The ports; none if the predecessor was healthy without them.
     pub ports: DeclaredPorts,
     /// True if the task fails when a route stays closed. One that only moves to another node runs after the wait.
     pub is_required: bool,

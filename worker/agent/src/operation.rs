@@ -118,7 +118,7 @@ async fn start(executor: &dyn Executor, task: &Task, waits: &Waits) -> Result<Ou
 async fn watch_ports(executor: &dyn Executor, task: &Task, waits: &Waits) -> Infallible {
     let began = Instant::now();
     let mut last = task.status.listening().cloned();
-    while !task.attachments.is_empty() {
+    while last.is_some() || !task.attachments.is_empty() {
         let is_open = last.as_ref().is_some_and(|last| last.is_open);
         tokio::time::sleep(pause_while_running(began.elapsed(), is_open)).await;
         if let Some(seen) = executor.listening(task).filter(|seen| last.as_ref() != Some(seen)) {

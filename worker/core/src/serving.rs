@@ -119,10 +119,12 @@ impl Entrances {
         listening
     }
 
-    /// True if an early health check may count: the image exposes no port, or the task listens on one of them or on a target.
-    pub fn is_reachable(&self, open: &OpenPorts) -> bool {
-        self.exposed.is_empty()
-            || open.iter().any(|port| self.exposed.contains(port) || self.is_target(*port))
+    /// True if an early health check may count: the task listens on a port that its image exposes or on a target, or it is not
+    /// expected to. Workers often share the image of a server.
+    pub fn is_reachable(&self, task: &Task, open: &OpenPorts) -> bool {
+        let is_worker = task.follows_worker() && self.targets.is_empty();
+        let listens = open.iter().any(|port| self.exposed.contains(port) || self.is_target(*port));
+        self.exposed.is_empty() || is_worker || listens
     }
 
     /// Decides on a task without a health check.

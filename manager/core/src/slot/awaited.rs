@@ -22,6 +22,9 @@ pub(crate) fn by_successor(
     old: &Task,
     why: Reason,
 ) -> Option<Box<AwaitedPorts>> {
+    if is_worker(old) {
+        return Some(Box::default());
+    }
     let is_update = why == Reason::SpecChanged;
     let is_move =
         matches!(why, Reason::NodeDrained | Reason::NodeUnfit | Reason::NodeShutDown | Reason::Rebalancing);
@@ -34,6 +37,17 @@ pub(crate) fn by_successor(
     let mut awaited = inherited.or_else(observed).filter(|awaited| !awaited.ports.is_empty())?;
     awaited.is_required |= is_update;
     (!old.spec.job && saves_something(view, service, old, is_update)).then_some(awaited)
+}
+
+/// True if a task has passed its health check, and has never listened on a port that its image exposes. One that has not run
+/// passes on what it was told.
+fn is_worker(task: &Task) -> bool {
+    if task.status.running_since.is_zero() {
+        return task.follows_worker();
+    }
+    let Some(container) = &task.status.container else { return false };
+    let is_silent = container.listening.as_ref().is_some_and(|listening| listening.ports.is_empty());
+    container.health.is_some() && !container.exposed.is_empty() && is_silent
 }
 
 /// True if the wait keeps an old task or a later batch serving, or can end in an automatic rollback.
@@ -121,6 +135,27 @@ mod tests {
         assert_eq!(of_update(1, true, |_| ()), None);
         assert_eq!(of_update(2, true, |spec| spec.update.parallelism = 2), None);
         assert_eq!(of_update(2, true, |spec| spec.update.parallelism = 0), None);
+    }
+
+    #[test]
+    fn the_successors_of_a_healthy_task_that_has_never_listened_await_no_port() {
+        for (is_open, exposed, is_worker) in
+            [(false, vec![3000], true), (true, vec![3000], false), (false, vec![], false)]
+        {
+            let (mut world, id) = web(1, is_open, |_| ());
+            let mut old = Task::clone(world.view().tasks().next().unwrap());
+            let container = old.status.container.get_or_insert_default();
+            (container.health, container.exposed) = (Some(Default::default()), exposed);
+            world.change(|draft| assert!(draft.put_task(old)));
+            release(&mut world, &id);
+            assert_eq!(next(&mut world).0.follows_worker(), is_worker);
+            while next(&mut world).0.desired_state != TaskState::Running {
+                world.agents();
+            }
+            let (first, _) = next(&mut world);
+            world.set_task(&first, TaskState::Failed);
+            assert_eq!(next(&mut world).0.follows_worker(), is_worker, "its restart");
+        }
     }
 
     #[test]

@@ -131,7 +131,16 @@ fn pauses_grow_with_the_age() {
 
 #[test]
 fn an_early_health_check_needs_a_declared_port_only_if_the_image_exposes_one() {
-    let is_reachable = |exposed, open| release(&["8080:3000"], exposed).is_reachable(&tcp(open));
+    let is_reachable =
+        |exposed, open| release(&["8080:3000"], exposed).is_reachable(&Task::default(), &tcp(open));
     assert!(is_reachable(&[], &[]) && is_reachable(&[80, 443], &[443]) && is_reachable(&[80], &[3000]));
     assert!(!is_reachable(&[80], &[]) && !is_reachable(&[80], &[9010]));
+}
+
+#[test]
+fn an_early_health_check_of_a_worker_needs_no_port_until_its_service_has_a_route() {
+    let worker = release(&[], &[3000]);
+    assert!(worker.is_reachable(&successor(&worker, &[]), &tcp(&[])));
+    assert!(!worker.is_reachable(&successor(&worker, &[3000]), &tcp(&[])));
+    assert!(!release(&["8080:3000"], &[3000]).is_reachable(&successor(&worker, &[]), &tcp(&[])));
 }

@@ -58,7 +58,9 @@ impl RuntimeExecutor {
     }
 
     pub(super) fn listening(&self, task: &Task) -> Option<Listening> {
-        let pid = self.running_pid(task.id).filter(|_| !task.attachments.is_empty())?;
+        // Without a network, the ports only decide when the health check of a successor counts.
+        let has_use = !task.attachments.is_empty() || self.health.check(task.id).is_some();
+        let pid = self.running_pid(task.id).filter(|_| has_use)?;
         Some(self.entrances(task).listening(&open_ports(&mut SocketTable::of(pid)?)))
     }
 
@@ -66,7 +68,7 @@ impl RuntimeExecutor {
     pub(super) fn is_reachable(&self, task: &Task) -> bool {
         let sockets = self.running_pid(task.id).and_then(SocketTable::of);
         self.entrances(task)
-            .is_reachable(&sockets.map(|mut sockets| open_ports(&mut sockets)).unwrap_or_default())
+            .is_reachable(task, &sockets.map(|mut sockets| open_ports(&mut sockets)).unwrap_or_default())
     }
 
     fn entrances(&self, task: &Task) -> Entrances {
