@@ -21,6 +21,7 @@ mod node;
 mod object;
 mod policy;
 mod pre_deploy;
+mod release;
 mod rollout;
 mod security_label;
 mod service;
@@ -40,6 +41,7 @@ use std::time::Duration;
 
 pub use alert::receiver_in;
 pub use data::data_kind;
+pub use release::release_id;
 use swarm_types::time::Timestamp;
 
 use crate::v1;

@@ -1,9 +1,10 @@
 //! Services: the tasks that the user wants to run.
 //!
-//! Files in reading order: `version.rs`, `release.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
+//! Files in reading order: `version.rs`, `releases.rs`, `release.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
 
 pub mod pre_deploy;
 pub mod release;
+pub mod releases;
 pub mod rollout;
 pub mod version;
 
@@ -17,7 +18,8 @@ use crate::job::schedule::JobSchedule;
 use crate::meta::{Annotations, Meta};
 use crate::network::endpoint::{Endpoint, EndpointSpec};
 use crate::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use crate::service::release::Release;
+use crate::service::release::ReleaseFlags;
+use crate::service::releases::Releases;
 use crate::service::version::ServiceVersion;
 use crate::stack::writer::EarlierWriter;
 use crate::task::policy::UpdatePolicy;
@@ -55,7 +57,9 @@ pub struct Service {
     /// True if the last update came from a client of Docker's API and changed nothing.
     pub is_repeated: bool,
     /// State of the release of its template. None if the service was stored without one.
-    pub release: Option<Release>,
+    pub release: Option<ReleaseFlags>,
+    /// Its last releases, with their results.
+    pub releases: Releases,
     /// Highest number of a stack deploy that has changed it, even if that was rolled back; 0: none, or unknown.
     pub last_deploy: u64,
     /// Last specs that commands have set, the oldest first. Only managers have them.

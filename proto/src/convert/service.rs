@@ -9,7 +9,8 @@ use swarm_types::job::run::Runs;
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::network::endpoint::{Endpoint, EndpointSpec};
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use swarm_types::service::release::{Release, Trial};
+use swarm_types::service::release::{ReleaseFlags, Trial};
+use swarm_types::service::releases::Releases;
 use swarm_types::service::{
     Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -185,6 +186,9 @@ impl From<&Service> for v1::Service {
             is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
             release: s.release.map(Into::into),
+            releases: s.releases.all().map(Into::into).collect(),
+            current_release: s.releases.current.id.0,
+            next_release: s.releases.next.map_or(0, |next| next.id.0),
             last_deploy: s.last_deploy,
             release_number: s.release_number,
             previous_release_number: s.previous_release_number,
@@ -212,7 +216,7 @@ impl TryFrom<v1::Service> for Service {
         let (id, meta) = (id(&s.id, "id")?, required(s.meta, "meta")?.into());
         let spec: ServiceSpec = nested(s.spec, "spec")?;
         let previous = previous.transpose()?;
-        Ok(Service {
+        let service = Service {
             id,
             meta,
             versions: super::service_version::versions(s.versions, &spec, previous.as_ref())?,
@@ -237,12 +241,15 @@ impl TryFrom<v1::Service> for Service {
             release_number: s.release_number,
             previous_release_number: s.previous_release_number,
             last_deploy: s.last_deploy,
-        })
+            releases: Releases::default(),
+        };
+        let releases = super::release::releases(s.releases, s.current_release, s.next_release, &service)?;
+        Ok(Service { releases, ..service })
     }
 }
 
-impl From<Release> for v1::Release {
-    fn from(r: Release) -> Self {
+impl From<ReleaseFlags> for v1::Release {
+    fn from(r: ReleaseFlags) -> Self {
         let trial = match r.trial {
             Trial::Due => v1::release::Trial::Due,
             Trial::Passed => v1::release::Trial::Passed,
@@ -256,14 +263,14 @@ impl From<Release> for v1::Release {
     }
 }
 
-impl From<v1::Release> for Release {
+impl From<v1::Release> for ReleaseFlags {
     fn from(r: v1::Release) -> Self {
         let trial = match r.trial() {
             v1::release::Trial::Due => Trial::Due,
             v1::release::Trial::Passed => Trial::Passed,
             v1::release::Trial::Waived => Trial::Waived,
         };
-        Release { held_since: Timestamp(r.held_since_ms), fallback_version: r.fallback_version, trial }
+        ReleaseFlags { held_since: Timestamp(r.held_since_ms), fallback_version: r.fallback_version, trial }
     }
 }
 

@@ -1788,6 +1788,98 @@ pub struct Service {
     /// Its slots stay with the directories that they have changed.
     #[prost(bool, tag = "1650")]
     pub follows_changes: bool,
+    /// Its last releases. Empty if a manager of 0.6.0 wrote the service.
+    #[prost(message, repeated, tag = "1670")]
+    pub releases: ::prost::alloc::vec::Vec<ServiceRelease>,
+    /// ID of the release of `spec`.
+    #[prost(uint64, tag = "1671")]
+    pub current_release: u64,
+    /// ID of the release of `pending`. 0 if there is none, or if that is the first release or only amends the current one.
+    #[prost(uint64, tag = "1672")]
+    pub next_release: u64,
+}
+/// One attempt to give a service something else to run. Scaling, labels and restarts begin no release.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceRelease {
+    /// Identity among the releases of the service. The first one has 1.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Number of the stack deploy that began it. 0 if another command or a rollback did.
+    #[prost(uint64, tag = "2")]
+    pub deploy: u64,
+    #[prost(enumeration = "service_release::Phase", tag = "3")]
+    pub phase: i32,
+    /// With SUPERSEDED: the `ServiceVersion.number` of that change.
+    #[prost(uint64, tag = "4")]
+    pub successor_version: u64,
+    /// With SUPERSEDED: the number of its stack deploy. 0 if it was another command.
+    #[prost(uint64, tag = "5")]
+    pub successor_deploy: u64,
+}
+/// Nested message and enum types in `ServiceRelease`.
+pub mod service_release {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        /// It is waiting for a step or for another service.
+        Waiting = 0,
+        /// Its first batch has not passed yet.
+        Trial = 1,
+        /// Its other tasks are starting or being monitored.
+        Rolling = 2,
+        /// It has worked.
+        Good = 3,
+        /// It has no tasks to run.
+        Untried = 4,
+        /// Its update is paused or was rolled back automatically, or a step has failed.
+        Failed = 5,
+        /// Another change replaced it before it had a result.
+        Superseded = 6,
+        /// A user rolled it back before it had a result.
+        Undone = 7,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Waiting => "WAITING",
+                Self::Trial => "TRIAL",
+                Self::Rolling => "ROLLING",
+                Self::Good => "GOOD",
+                Self::Untried => "UNTRIED",
+                Self::Failed => "FAILED",
+                Self::Superseded => "SUPERSEDED",
+                Self::Undone => "UNDONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "WAITING" => Some(Self::Waiting),
+                "TRIAL" => Some(Self::Trial),
+                "ROLLING" => Some(Self::Rolling),
+                "GOOD" => Some(Self::Good),
+                "UNTRIED" => Some(Self::Untried),
+                "FAILED" => Some(Self::Failed),
+                "SUPERSEDED" => Some(Self::Superseded),
+                "UNDONE" => Some(Self::Undone),
+                _ => None,
+            }
+        }
+    }
 }
 /// A service that must have stopped writing before another one starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2282,6 +2374,7 @@ pub struct Task {
 /// Ports on which the predecessor of a task has listened.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitedPorts {
+    /// Empty if the predecessor was healthy without listening on a port that its image exposes.
     #[prost(message, optional, tag = "1")]
     pub ports: ::core::option::Option<DeclaredPorts>,
     /// True if the task fails when the target of a route stays closed.
@@ -6625,6 +6718,9 @@ pub struct UpdateServiceResponse {
     /// Warnings to show to the user. The call has succeeded.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `ServiceRelease.id` of the release that is in progress after the change. 0 if there is none.
+    #[prost(uint64, tag = "1670")]
+    pub release: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetServiceHistoryRequest {
@@ -7564,6 +7660,9 @@ pub struct AppliedChange {
     /// False if the object already had the requested state.
     #[prost(bool, tag = "2")]
     pub changed: bool,
+    /// `ServiceRelease.id` of the release that is in progress after the change. 0 if there is none.
+    #[prost(uint64, tag = "1670")]
+    pub release: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasksRequest {

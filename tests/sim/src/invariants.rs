@@ -23,6 +23,7 @@ pub mod one_writer_per_volume;
 pub mod planned_work_loses_nothing;
 pub mod ports_are_unique;
 pub mod quorum_never_given_away;
+pub mod releases_agree;
 pub mod releases_wait_their_turn;
 pub mod rotation_repeats_nothing;
 pub mod same_log_same_store;

@@ -1,4 +1,4 @@
-//! [`Release`]: whether tasks may start with the template of a service, and whether it has worked.
+//! [`ReleaseFlags`]: whether tasks may start with the template of a service, and whether it has worked.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::time::Timestamp;
 
 /// State of the release of a service's current template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Release {
+pub struct ReleaseFlags {
     /// Time of the change that waits for its dependencies, whose versions of that time it needs; zero: tasks may start.
     pub held_since: Timestamp,
     /// [`Service::spec_version`] of the previous template, which empty slots get while this one is held or has failed. 0: they
@@ -83,7 +83,7 @@ impl Service {
         Template { spec: &self.spec.task, version: self.spec_version, release_number: self.release_number }
     }
 
-    /// Returns the template of [`Service::proven_spec`]. Its version is [`Release::fallback_version`].
+    /// Returns the template of [`Service::proven_spec`]. Its version is [`ReleaseFlags::fallback_version`].
     pub fn proven_template(&self) -> Option<Template<'_>> {
         let version = self.release.unwrap_or_default().fallback_version;
         Some(Template {
@@ -93,7 +93,7 @@ impl Service {
         })
     }
 
-    /// Returns [`Release::held_since`] if the release is held.
+    /// Returns [`ReleaseFlags::held_since`] if the release is held.
     pub fn held_since(&self) -> Option<Timestamp> {
         self.release.map(|release| release.held_since).filter(|since| !since.is_zero())
     }

@@ -185,11 +185,12 @@ impl Watcher {
     }
 
     fn judge(&mut self) -> Outcome<End> {
-        if let Some(text) = self.progress.runs_later(system::now()) {
+        let verdict = self.progress.verdict();
+        let is_replaced = matches!(&verdict, Verdict::Failed(trouble) if trouble.what.is_replaced());
+        if let Some(text) = self.progress.runs_later(system::now()).filter(|_| !is_replaced) {
             self.screen.end(&text);
             return Ok(End::Converged);
         }
-        let verdict = self.progress.verdict();
         if verdict != Verdict::Waiting || self.progress.synced {
             let watched = match self.progress.has_rollout() {
                 true => self.progress.is_monitored(),

@@ -322,8 +322,9 @@ impl Progress {
             return self.failed(What::Removed, None);
         }
         let Some(service) = self.service.as_ref().filter(|_| self.synced) else { return Verdict::Waiting };
-        if let Some(rollout) = &self.rollout {
-            return self.of_managers(service, rollout);
+        let of_service = || Some(self.of_managers(service, self.rollout.as_ref()?));
+        if let Some(verdict) = self.of_release(service).or_else(of_service) {
+            return verdict;
         }
         let status = service.update_status.as_ref().filter(|s| Some(*s) != self.wait.before.as_ref());
         let failure = status.and_then(|s| self.update_failure(service, s));

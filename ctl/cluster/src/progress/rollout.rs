@@ -2,6 +2,7 @@
 
 use swarm_ctl_base::output::human;
 use swarm_types::service::release::{Trial, TrialPhase};
+use swarm_types::service::releases::Phase;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
@@ -59,6 +60,18 @@ impl Progress {
             .rsplit("; ")
             .find(|clause| clause.starts_with("the service runs version "))
             .map(str::to_owned)
+    }
+
+    /// Returns the result of the command's release if another change has followed it.
+    pub(super) fn of_release(&self, service: &Service) -> Option<Verdict> {
+        let what = match service.result_of(self.wait.release?)? {
+            Phase::Waiting | Phase::Trial | Phase::Rolling => return None,
+            Phase::Good | Phase::Untried => return Some(Verdict::Converged),
+            Phase::Failed => What::FailedEarlier,
+            Phase::Superseded(successor) => What::Superseded(successor),
+            Phase::Undone => What::Undone,
+        };
+        Some(self.failed(what, None))
     }
 
     pub(super) fn of_managers(&self, service: &Service, rollout: &Rollout) -> Verdict {

@@ -1,4 +1,5 @@
-use swarm_types::service::release::{Release, Trial};
+use swarm_types::service::release::{ReleaseFlags, Trial};
+use swarm_types::service::releases::{Phase, Release, ReleaseId, Successor};
 use swarm_types::service::{ServiceSpec, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, RestartPolicy};
 use swarm_types::task::reason::TaskReason;
@@ -364,7 +365,7 @@ fn only_a_service_that_has_run_completely_for_a_while_needs_no_watch() {
 fn the_trial_and_its_end_are_named() {
     let mut s = service(&testing::service("web").replicas(3).build());
     s.update_status = Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() });
-    s.release = Some(Release::default());
+    s.release = Some(ReleaseFlags::default());
     let mut p = started(&s, Wait::default());
     let mut text_of = |phase| {
         let rollout = v1::Rollout::default().with_trial(phase);
@@ -374,7 +375,7 @@ fn the_trial_and_its_end_are_named() {
     assert_eq!(text_of(None), None);
     assert_eq!(text_of(Some(TrialPhase::Confirming)).unwrap(), "trial ends 5s after the next health check");
     assert_eq!(text_of(Some(TrialPhase::Monitoring)).unwrap(), "trial ends after 5s");
-    s.release = Some(Release { trial: Trial::Passed, ..Release::default() });
+    s.release = Some(ReleaseFlags { trial: Trial::Passed, ..ReleaseFlags::default() });
     p.take(updated(Object::Service((&s).into()))).unwrap();
     assert_eq!(p.trial_text().unwrap(), "trial passed");
 }
@@ -389,4 +390,22 @@ fn a_task_on_trial_is_not_shown_as_the_last_to_be_watched() {
         p.take(updated(Object::Task(task(&s, "a", 1, TaskState::Running, "")))).unwrap();
         assert_eq!(p.is_monitored(), phase.is_none());
     }
+}
+
+#[test]
+fn the_success_of_a_later_change_is_not_that_of_the_command() {
+    let verdict = |phase| {
+        let mut s = service(&testing::service("web").build());
+        s.releases.ended.push(Release { id: ReleaseId(2), deploy: 2, phase });
+        s.releases.current.id = ReleaseId(3);
+        let mut p = started(&s, Wait { release: Some(ReleaseId(2)), ..Wait::default() });
+        p.take_rollout(Some(Rollout::Succeeded));
+        failure(p.verdict()).replace(". More: swarmctl service history web", "")
+    };
+    let by = |version, deploy| verdict(Phase::Superseded(Successor { version, deploy }));
+    assert_eq!(by(5, 3), "web: deploy 3 (version 5) superseded this release before it had succeeded");
+    assert_eq!(by(5, 0), "web: an update (version 5) superseded this release before it had succeeded");
+    assert_eq!(verdict(Phase::Undone), "web: a rollback undid this release before it had succeeded");
+    assert_eq!(verdict(Phase::Failed), "web: this release failed, and another change has followed it");
+    assert_eq!(verdict(Phase::Good), "Converged");
 }

@@ -2,6 +2,7 @@
 
 use swarm_ctl_base::output;
 use swarm_types::image::name::without_digest;
+use swarm_types::service::releases::Successor;
 use swarm_types::task::state::TaskState;
 
 /// Maximum number of characters of a log line.
@@ -28,6 +29,19 @@ pub(crate) enum What {
     Step { message: String, task: String },
     /// The change waits for another service that cannot become ready, with the managers' reason.
     Dependency { message: String },
+    /// This change has replaced the release before it had a result.
+    Superseded(Successor),
+    /// A user has rolled the release back before it had a result.
+    Undone,
+    /// The release has failed, and the service has been changed since.
+    FailedEarlier,
+}
+
+impl What {
+    /// True if the service now has another change than that of the command.
+    pub(crate) fn is_replaced(&self) -> bool {
+        matches!(self, What::Superseded(_) | What::Undone | What::FailedEarlier)
+    }
 }
 
 /// End of a program with an exit code other than 0.
@@ -75,6 +89,14 @@ pub(crate) struct Trouble {
     pub(crate) has_previous: bool,
     /// True if the service is a job.
     pub(crate) is_job: bool,
+}
+
+fn name_of(successor: Successor) -> String {
+    match successor {
+        Successor { version: 0, .. } => "a later change".to_owned(),
+        Successor { version, deploy: 0 } => format!("an update (version {version})"),
+        Successor { version, deploy } => format!("deploy {deploy} (version {version})"),
+    }
 }
 
 impl FailedTask {
@@ -126,8 +148,21 @@ impl Trouble {
             (false, false, true) => format!(". Undo: swarmctl service rollback {service}"),
             (false, false, false) => String::new(),
         };
+        let history = format!("More: swarmctl service history {service}");
         match &self.what {
             What::Removed => "the service was removed".into(),
+            What::Superseded(successor) => {
+                format!(
+                    "{service}: {} superseded this release before it had succeeded. {history}",
+                    name_of(*successor)
+                )
+            }
+            What::Undone => {
+                format!("{service}: a rollback undid this release before it had succeeded. {history}")
+            }
+            What::FailedEarlier => {
+                format!("{service}: this release failed, and another change has followed it. {history}")
+            }
             What::Step { message, .. } => message.clone(),
             What::Dependency { message } => format!("{message}. The change continues when that is resolved"),
             What::Paused { word, message } => match &self.task {

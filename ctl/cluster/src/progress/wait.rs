@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use swarm_types::service::releases::ReleaseId;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::time::Timestamp;
 
 /// The change to wait for.
 #[derive(Debug, Clone, Default)]
 pub struct Wait {
+    /// Release that the command has begun or repeated; none: it follows the service, whatever changes that.
+    pub release: Option<ReleaseId>,
     /// True if the command has created the service.
     pub is_new: bool,
     /// Least time for which the tasks of a new service may keep ending, once the other services have settled.
@@ -24,6 +27,11 @@ pub struct Wait {
 }
 
 impl Wait {
+    /// Returns the wait for a service that the command has created.
+    pub fn created() -> Wait {
+        Wait { release: Some(ReleaseId::FIRST), is_new: true, ..Wait::default() }
+    }
+
     /// Returns the wait for a service that the command leaves as it is. Only its tasks count, unless some are missing
     /// because its last update is paused.
     pub(crate) fn unchanged(service: &Service, now: Timestamp) -> Wait {
@@ -31,6 +39,6 @@ impl Wait {
             matches!(status.state, UpdateState::Paused | UpdateState::RollbackPaused)
         };
         let before = service.update_status.as_ref().filter(|status| !is_paused(status)).cloned();
-        Wait { before, unchanged_at: Some(now), ..Wait::default() }
+        Wait { release: service.releases.in_progress(), before, unchanged_at: Some(now), ..Wait::default() }
     }
 }

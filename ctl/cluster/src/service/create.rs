@@ -84,7 +84,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     output::line(&answer.service_id);
     client.warnings.print(&answer.warnings);
     output::warnings(&Vec::from_iter(warning));
-    let wait = Wait { is_new: true, ..Wait::default() };
+    let wait = Wait::created();
     progress::follow(client, &answer.service_id, &args.wait, wait).await?;
     if !spec.endpoint.ports.is_empty() {
         network::closed_port::warn(client, &[&answer.service_id], &[]).await;

@@ -21,7 +21,9 @@ use swarm_ctl_base::client::{Client, UPDATE_TRIES};
 use swarm_ctl_base::endpoint::Globals;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_proto::convert::Malformed;
+use swarm_proto::convert::release_id;
 use swarm_proto::v1::{GetServiceRequest, ListServicesRequest, UpdateServiceRequest, cluster_change};
+use swarm_types::service::releases::ReleaseId;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Service, ServiceSpec};
 
@@ -124,8 +126,16 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
     Ok(dry_run::apply(vec![cluster_change::Change::UpdateService(request)]))
 }
 
-/// Changes a service. Retries if another client has changed it at the same time. Returns the service before the change.
-pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome<Service> {
+/// A change that the managers have accepted.
+pub struct Changed {
+    /// The service before it.
+    pub before: Service,
+    /// Release that is in progress after it.
+    pub release: Option<ReleaseId>,
+}
+
+/// Changes a service. Retries if another client has changed it at the same time.
+pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Outcome<Changed> {
     let mut tries = 0;
     let mut first = None;
     loop {
@@ -155,8 +165,9 @@ pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Out
         };
         match client.control().update_service(request).await.map_err(Failure::from) {
             Ok(answer) => {
-                client.warnings.print(&answer.into_inner().warnings);
-                return Ok(before);
+                let answer = answer.into_inner();
+                client.warnings.print(&answer.warnings);
+                return Ok(Changed { before, release: release_id(answer.release) });
             }
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             Err(failure) => return Err(failure),

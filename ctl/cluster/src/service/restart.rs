@@ -41,7 +41,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         let command = super::dry_command(client, &args.service, Change::Edit(&force)).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &args.service, Change::Edit(&force)).await?;
+    let before = super::change(client, &args.service, Change::Edit(&force)).await?.before;
     output::line(&args.service);
     super::update::wait(client, &before, &args.wait, Wait::default()).await
 }

@@ -5,7 +5,7 @@ use swarm_ctl_base::error::{Failure, Outcome, Several};
 use swarm_ctl_base::output;
 use swarm_types::service::{Mode, ServiceSpec};
 
-use super::Change;
+use super::{Change, Changed};
 use crate::dry_run;
 use crate::progress::{self, Wait, WaitFlags};
 
@@ -39,7 +39,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
     for (name, replicas) in targets {
         let edit = |spec: &mut ServiceSpec| set(spec, name, replicas);
         let changed = super::change(client, name, Change::Edit(&edit)).await;
-        if let Some(before) = several.note(changed) {
+        if let Some(Changed { before, .. }) = several.note(changed) {
             output::line(&format!("{name} scaled to {replicas}"));
             scaled.push(before);
         }

@@ -8,7 +8,7 @@ use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::{Service, ServiceSpec};
 
 use super::image::{self, Looked};
-use super::{Change, registry_login};
+use super::{Change, Changed, registry_login};
 use crate::progress::{self, Wait, WaitFlags};
 use crate::volume::anonymous;
 use crate::{domain, dry_run, network};
@@ -108,10 +108,10 @@ pub(crate) async fn run(mut args: Args, client: &Client) -> Outcome {
         let command = super::dry_command(client, &args.service, change).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &args.service, change).await?;
+    let Changed { before, release } = super::change(client, &args.service, change).await?;
     output::line(&args.service);
     warn(&before.spec.task.container.image);
-    follow(client, &before, &args.wait, Wait::default()).await?;
+    follow(client, &before, &args.wait, Wait { release, ..Wait::default() }).await?;
     if args.flags.adds_domain() && !args.wait.detach {
         let name = before.spec.annotations.name.clone();
         domain::served::wait(client, &[name].into(), &before.spec.domains, args.wait.quiet).await;
@@ -128,7 +128,7 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
         let command = super::dry_command(client, &args.service, Change::Rollback).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &args.service, Change::Rollback).await?;
+    let Changed { before, release } = super::change(client, &args.service, Change::Rollback).await?;
     output::line(&args.service);
     let cancels = before.pending.as_ref().is_some_and(|p| p.is_first || p.run.state != RunState::Cancelled);
     if cancels && !args.wait.quiet {
@@ -150,7 +150,7 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
         };
         output::note(format!("{heading}:\n{lines}").trim_end());
     }
-    wait(client, &before, &args.wait, Wait { rollback: true, ..Wait::default() }).await
+    wait(client, &before, &args.wait, Wait { release, rollback: true, ..Wait::default() }).await
 }
 
 /// Updates a service to the spec of one of its versions.
@@ -164,7 +164,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
         let command = super::dry_command(client, &id, Change::EditMounts(&edit)).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let before = super::change(client, &id, Change::EditMounts(&edit)).await?;
+    let Changed { before, release } = super::change(client, &id, Change::EditMounts(&edit)).await?;
     output::line(&args.service);
     if !args.wait.quiet {
         // Only for their names: the update has begun.
@@ -177,7 +177,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
     if let Some(note) = super::pre_deploy::migration_note(&before, &wanted) {
         output::note(&note);
     }
-    wait(client, &before, &args.wait, Wait::default()).await
+    wait(client, &before, &args.wait, Wait { release, ..Wait::default() }).await
 }
 
 pub(super) async fn wait(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {

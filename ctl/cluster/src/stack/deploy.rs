@@ -7,7 +7,8 @@ use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::output;
 use swarm_ctl_base::output::difference::Values;
 use swarm_ctl_base::system::SystemClock;
-use swarm_proto::v1::ApplyRequest;
+use swarm_proto::convert::release_id;
+use swarm_proto::v1::{AppliedChange, ApplyRequest};
 use swarm_stack::StackSpec;
 use swarm_stack::plan::{Plan, Step};
 use swarm_types::domain::Domain;
@@ -100,7 +101,7 @@ pub(crate) async fn run(args: &Args, stack: &StackSpec, client: &Client) -> Outc
                 let has_undo = services.iter().any(|service| service.wait.is_undone_with_stack);
                 let result = progress::follow_all(client, services, &args.wait).await;
                 if has_undo && matches!(result, Err(Failure::Exit(1))) {
-                    Box::pin(super::rollback::advise(&args.stack, client)).await;
+                    Box::pin(super::rollback::advise(&args.stack, prepared.plan.number, client)).await;
                 }
                 result?;
                 if !args.dry_run {
@@ -194,18 +195,18 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
     if !args.wait.quiet {
         print_steps(&args.stack, prepared, &waiting);
     }
-    let follow = |(step, id): (&Step, String)| {
+    let follow = |(step, applied): (&Step, AppliedChange)| {
         let (spec, wait) = match step {
-            Step::CreateService(service) => (&service.spec, Wait { is_new: true, ..Wait::default() }),
+            Step::CreateService(service) => (&service.spec, Wait::created()),
             Step::UpdateService { old, new, .. } | Step::RetryService { old, new } => {
                 (&new.spec, Wait { before: old.update_status.clone(), ..Wait::default() })
             }
             _ => return None,
         };
-        Some(followed(id, spec, Wait { is_undone_with_stack: spec.revision() > 1, ..wait }))
+        let (release, is_undone_with_stack) = (release_id(applied.release), spec.revision() > 1);
+        Some(followed(applied.id, spec, Wait { release, is_undone_with_stack, ..wait }))
     };
-    let ids = answer.changes.into_iter().map(|applied| applied.id);
-    let changed = plan.steps.iter().zip(ids).filter_map(follow);
+    let changed = plan.steps.iter().zip(answer.changes).filter_map(follow);
     let now = SystemClock.now();
     let unchanged = prepared
         .unchanged

@@ -3,6 +3,7 @@
 use swarm_ctl_base::client::Client;
 use swarm_ctl_base::error::{Failure, Outcome};
 use swarm_ctl_base::{output, system};
+use swarm_proto::convert::release_id;
 use swarm_proto::v1::stack_intent::Action;
 use swarm_proto::v1::{
     AppliedChange, ApplyRequest, RemoveServiceRequest, UpdateServiceRequest, cluster_change::Change,
@@ -53,9 +54,10 @@ async fn read(stack: &str, client: &Client) -> Outcome<(Cluster, u64, u64)> {
     Ok((cluster, last, good))
 }
 
-/// Prints the command that undoes a failed deploy, if it would be accepted.
-pub(super) async fn advise(stack: &str, client: &Client) {
-    if read(stack, client).await.is_ok_and(|(cluster, _, good)| way_back(stack, &cluster, good).is_ok()) {
+/// Prints the command that undoes the failed deploy with this number, if it would be accepted and undo no later one.
+pub(super) async fn advise(stack: &str, number: u64, client: &Client) {
+    let Ok((cluster, last, good)) = read(stack, client).await else { return };
+    if last == number && way_back(stack, &cluster, good).is_ok() {
         output::note(&format!("Undo: swarmctl stack rollback {stack}"));
     }
 }
@@ -89,40 +91,42 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     let snapshots = unfinished.or(point.map(|point| point.snapshots_before).filter(|number| *number != 0));
     let Some(applied) = apply(args, snapshots.unwrap_or(last), request, client).await? else { return Ok(()) };
     let mut followed = if args.data { restarted(&services, &way) } else { Vec::new() };
-    for (name, applied) in
-        restored.zip(applied.into_iter().skip(way.len())).filter(|(_, applied)| applied.changed)
+    for (name, applied) in restored.zip(applied.iter().skip(way.len())).filter(|(_, applied)| applied.changed)
     {
         if !args.wait.quiet {
             output::line(&format!("Creating service {name}"));
         }
-        let wait = Wait { is_new: true, ..Wait::default() };
-        followed.push(Followed { id: applied.id, name, depends_on: Vec::new(), wait });
+        followed.push(Followed {
+            id: applied.id.clone(),
+            name,
+            depends_on: Vec::new(),
+            wait: Wait::created(),
+        });
     }
-    let mut has_removed = false;
-    for step in way {
-        let (verb, service) = match step {
-            Return::RollBack(service) | Return::Restore(service, _) => ("Rolling back", service),
-            Return::Remove(service) => ("Removing", service),
-        };
-        let name = service.spec.annotations.name.clone();
-        if !args.wait.quiet {
-            output::line(&format!("{verb} service {name}"));
-        }
-        match step {
-            Return::RollBack(_) | Return::Restore(..) => followed.push(Followed {
-                id: service.id.to_string(),
-                name,
-                depends_on: Vec::new(),
-                wait: Wait { rollback: true, before: service.update_status.clone(), ..Wait::default() },
-            }),
-            Return::Remove(_) => has_removed = true,
-        }
-    }
+    followed.extend(way.iter().filter_map(|step| announce(step, &applied, &args.wait)));
+    let has_removed = way.iter().any(|step| matches!(step, Return::Remove(_)));
     progress::follow_all(client, followed, &args.wait).await?;
     match has_removed {
         true => removal::networks(client, &args.stack, Vec::new(), &args.wait).await,
         false => Ok(()),
     }
+}
+
+/// Prints a step that has been applied. Returns its service, unless that is removed.
+fn announce(step: &Return<'_>, applied: &[AppliedChange], flags: &WaitFlags) -> Option<Followed> {
+    let (verb, service) = match step {
+        Return::RollBack(service) | Return::Restore(service, _) => ("Rolling back", service),
+        Return::Remove(service) => ("Removing", service),
+    };
+    let name = service.spec.annotations.name.clone();
+    if !flags.quiet {
+        output::line(&format!("{verb} service {name}"));
+    }
+    let own = applied.iter().find(|one| one.id == service.id.as_str());
+    let release = own.and_then(|own| release_id(own.release));
+    let wait = Wait { release, rollback: true, before: service.update_status.clone(), ..Wait::default() };
+    let followed = Followed { id: service.id.to_string(), name, depends_on: Vec::new(), wait };
+    (!matches!(step, Return::Remove(_))).then_some(followed)
 }
 
 fn wire(step: &Return<'_>) -> Change {

@@ -209,7 +209,7 @@ async fn await_running(client: &Client, old: &[&OldService], patience: Duration)
         name: service.spec.annotations.name,
         depends_on: Vec::new(),
         // The command prints its own ways out.
-        wait: Wait { is_new: true, is_undone_with_stack: true, patience, ..Wait::default() },
+        wait: Wait { is_undone_with_stack: true, patience, ..Wait::created() },
     };
     let services = service::list(client).await?.into_iter().filter(has_run).map(followed).collect();
     progress::follow_all(client, services, &WaitFlags { detach: false, quiet: false }).await

@@ -14,6 +14,7 @@ use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::{IdSource, NetworkId, Seed, ServiceId};
 use swarm_types::meta::Labels;
 use swarm_types::network::NetworkSpec;
+use swarm_types::service::releases::ReleaseId;
 use swarm_types::service::{LoginRoute, Service, ServiceSpec};
 use swarm_types::volume::VolumeSpec;
 
@@ -81,6 +82,8 @@ pub struct Applied {
     pub id: String,
     /// False if the object was already as requested.
     pub changed: bool,
+    /// For a service: the release that is in progress after all commands of a [request](crate::stack::control::apply).
+    pub release: Option<ReleaseId>,
 }
 
 /// Runs the commands in order: each one sees the changes of those before it. Ports and domains that one command gives up are
@@ -128,7 +131,7 @@ fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Re
     let one = |command: &Command| {
         let before = draft.len();
         let id = run(draft, command, commands, ctx)?;
-        Ok(Applied { id, changed: draft.len() > before })
+        Ok(Applied { id, changed: draft.len() > before, release: None })
     };
     let applied: Vec<Applied> = commands.iter().map(one).collect::<Result<_, Denied>>()?;
     let service = |(command, applied): (&Command, &Applied)| {

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use swarm_types::service::release::{Release, Trial};
+use swarm_types::service::release::{ReleaseFlags, Trial};
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
@@ -110,7 +110,7 @@ pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec
     let before = set_spec(service, spec);
     service.is_repeated = is_repeated;
     if goes_back {
-        (service.is_unproven, service.release) = (false, Some(Release::default()));
+        (service.is_unproven, service.release) = (false, Some(ReleaseFlags::default()));
     } else if let Some(trial) = trial {
         // A correction by hand still needs the dependencies of its deploy.
         if held_since.is_none() && !before.task.is_same_release(&service.spec.task) {
@@ -218,7 +218,7 @@ pub(crate) fn roll_back(
     release::adopt(view, service);
     let (from, was_unproven) = (service.spec_version, service.proven_spec().is_some());
     if earlier.task != service.spec.task || rollback != Rollback::Requested {
-        (service.is_unproven, service.release) = (false, Some(Release::default()));
+        (service.is_unproven, service.release) = (false, Some(ReleaseFlags::default()));
     }
     let replaced = set_spec(service, earlier);
     let (previous, message) = match rollback {

@@ -1,8 +1,8 @@
 //! Consequence: what follows from any change of services, whether a command or a control loop has made it.
 //!
 //! Reads:   the services before and after a change.
-//! Writes:  releases that await a replaced one; finished slots; the confinement of stack-limited users; the numbers of
-//!          releases; domains and schedules that come from labels.
+//! Writes:  releases that await a replaced one; finished slots; the confinement of stack-limited users; the numbers and
+//!          phases of releases; domains and schedules that come from labels.
 //! Never:   lets the caller choose among these steps.
 //! Start:   [`with_consequences`].
 
@@ -55,6 +55,9 @@ fn derive(draft: &mut Draft, start: usize, deployed: &[ServiceId]) {
     }
     label_domain::follow(draft);
     cronjob::follow(draft);
+    for id in draft.services_changed_since(start) {
+        release::record::after_command(draft, &id);
+    }
 }
 
 #[cfg(test)]

@@ -90,21 +90,13 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Depl
         return false;
     }
     let current = || view.tasks_of_service(&other.id).filter(|task| !is_dirty(view, task, other));
-    let of_this_run = || current().filter(|task| task.spec_version == other.spec_version);
     let is_complete = |task: &Task| task.status.state == TaskState::Complete;
-    let completed = || of_this_run().filter(|task| is_complete(task)).count() as u64;
     match (dependency.condition, other.spec.mode) {
         (_, Mode::Replicated { replicas: 0 }) => true,
         (DependencyCondition::Running, _) if other.is_scheduled() => true,
         _ if other.held_since().is_some() => false,
-        (DependencyCondition::Completed, Mode::ReplicatedJob { completions, concurrent: _ }) => {
-            completed() >= completions
-        }
-        (DependencyCondition::Completed, Mode::GlobalJob) => {
-            // Earlier attempts on a node do not count once one has completed there.
-            let done: BTreeSet<_> =
-                of_this_run().filter(|task| is_complete(task)).map(|task| task.node).collect();
-            !done.is_empty() && of_this_run().all(|task| done.contains(&task.node))
+        (DependencyCondition::Completed, Mode::ReplicatedJob { .. } | Mode::GlobalJob) => {
+            has_completed(view, other)
         }
         (DependencyCondition::Completed, Mode::Replicated { .. } | Mode::Global) => {
             current().any(|task| is_complete(task))
@@ -127,6 +119,18 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Depl
                 || other.proven_spec().is_none() && current().any(|task| runs(task) || has_run(task))
         }
     }
+}
+
+/// True if the last run of a job has done all of its work.
+pub(crate) fn has_completed(view: &View, job: &Service) -> bool {
+    let of_this_run = || view.tasks_of_service(&job.id).filter(|task| task.spec_version == job.spec_version);
+    let completed = of_this_run().filter(|task| task.status.state == TaskState::Complete);
+    if let Mode::ReplicatedJob { completions, .. } = job.spec.mode {
+        return completed.count() as u64 >= completions;
+    }
+    // Earlier attempts on a node do not count once one has completed there.
+    let done: BTreeSet<_> = completed.map(|task| task.node).collect();
+    !done.is_empty() && of_this_run().all(|task| done.contains(&task.node))
 }
 
 /// True for a job without a schedule, and for a service whose completion another one awaits.

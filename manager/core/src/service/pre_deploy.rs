@@ -28,6 +28,7 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency;
 use crate::service::pre_deploy::control::{abandon, release};
+use crate::service::release::record;
 use crate::service::template;
 use crate::stack::staging;
 use crate::store::{Event, Object, View};
@@ -135,7 +136,7 @@ fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
             }
         },
     }
-    plan.put_service(service, Reason::PreDeploy);
+    record::put(plan, service, Reason::PreDeploy);
 }
 
 /// Next step of a pending release.

@@ -6,12 +6,14 @@
 //! Start:   [`settle`], [`number`].
 //!
 //! A new release is held until its dependencies are ready, and unproven until it has passed the monitoring period. Commands
-//! begin both states, and the update loop ends them.
+//! begin both states, and the update loop ends them. `record.rs` stores each release with its phase.
+
+pub(crate) mod record;
 
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
-use swarm_types::service::release::Release;
+use swarm_types::service::release::ReleaseFlags;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::{Task, TaskSpec};
 use swarm_types::time::Timestamp;
@@ -61,7 +63,7 @@ pub(crate) fn hold_from(service: &mut Service, since: Timestamp) {
 
 /// Records that a release may start, or has worked. Returns none if both are so, or else when to check without an event.
 pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<Wake> {
-    let is_open = |service: &Service| service.is_unproven || service.release != Some(Release::default());
+    let is_open = |service: &Service| service.is_unproven || service.release != Some(ReleaseFlags::default());
     let stored = plan.service(id).filter(|service| is_open(service) && !service.is_unreleased())?.clone();
     let mut service = Service::clone(&stored);
     adopt(plan, &mut service);
@@ -79,7 +81,7 @@ pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<
     }
     service.is_unproven = service.is_unproven && !proof::works(plan, &service, now);
     if !service.is_unproven && service.held_since().is_none() {
-        service.release = Some(Release::default());
+        service.release = Some(ReleaseFlags::default());
     }
     let monitor = Monitor::of(plan, &service);
     let monitored =
@@ -87,9 +89,9 @@ pub(super) fn settle(plan: &mut Plan, id: &ServiceId, now: Timestamp) -> Option<
     let wake =
         is_open(&service).then(|| monitored.filter(|at| *at > now).min().map_or(Wake::Never, Wake::At));
     // An upgrade does not rewrite the services that are at rest.
-    let record = |service: &Service| (service.is_unproven, service.release.unwrap_or_default());
-    if record(&service) != record(&stored) {
-        plan.put_service(service, Reason::ReleaseRecorded);
+    let flags = |service: &Service| (service.is_unproven, service.release.unwrap_or_default());
+    if flags(&service) != flags(&stored) {
+        record::put(plan, service, Reason::ReleaseRecorded);
     }
     wake
 }
@@ -117,7 +119,7 @@ pub(super) fn adopt(view: &View, service: &mut Service) {
     let may_wait = state == Some(UpdateState::Updating) || state.is_none() && (is_unproven || is_first_start);
     let since = versions::first_at(service, |task| task.is_same_release(&service.spec.task));
     (service.is_unproven, service.release) =
-        (is_unproven, Some(Release { fallback_version, ..Release::default() }));
+        (is_unproven, Some(ReleaseFlags { fallback_version, ..ReleaseFlags::default() }));
     if may_wait {
         hold_from(service, since);
     }

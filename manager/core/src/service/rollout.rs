@@ -85,6 +85,8 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
             None
         }
         Some(_) if service.undo_run().is_some_and(|run| run.state == RunState::Waiting) => None,
+        // A migration may fail long after the monitoring period.
+        Some(started) if !started.is_zero() && proof::is_unfinished(view, service) => None,
         // The next command must find the success recorded.
         Some(_) if service.is_unproven && proof::works(view, service, now) => None,
         Some(started) => Some((Rollout::Succeeded, monitored_at(view, service, started, slots.is_empty()))),

@@ -141,7 +141,7 @@ pub(crate) fn has_only_finished_slots(draft: &Draft, id: &ServiceId) -> bool {
     old.spec_version != new.spec_version && slots.peek().is_some() && slots.all(is_kept)
 }
 
-fn is_rotation(old: &TaskSpec, new: &TaskSpec, trigger: Trigger) -> bool {
+pub(super) fn is_rotation(old: &TaskSpec, new: &TaskSpec, trigger: Trigger) -> bool {
     let mut same = new.clone();
     for (data, before) in same.container.data.iter_mut().zip(&old.container.data) {
         if trigger == Trigger::Data || data.kind == DataKind::Secret {

@@ -137,7 +137,9 @@ impl ControlLoop for Update {
 impl Update {
     fn decide(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId) -> Next {
         let settled = release::settle(plan, &id, ctx.now);
-        settled.into_iter().chain(step(plan, ctx, &id, &mut self.budget)).reduce(Wake::min)
+        let stepped = step(plan, ctx, &id, &mut self.budget);
+        let proven = release::record::prove(plan, &id, ctx.now);
+        [settled, stepped, proven].into_iter().flatten().reduce(Wake::min)
     }
 }
 
@@ -190,7 +192,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
         service.release.get_or_insert_default().trial = Trial::Passed;
-        plan.put_service(service, Reason::TrialPassed);
+        release::record::put(plan, service, Reason::TrialPassed);
         return Some(Wake::Now);
     }
     if progress.is_done() {

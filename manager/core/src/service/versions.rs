@@ -10,6 +10,7 @@ use crate::store::{SlotKey, View};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::releases::ReleaseId;
 use swarm_types::service::version::{Author, ServiceVersion};
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
@@ -48,11 +49,20 @@ pub fn list(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
     // A release of a stopped service has not been tried, unless it was stopped because of it.
     let was_tried =
         versions.iter().rev().nth(1).is_some_and(|one| one.is_unproven && one.spec.task == service.spec.task);
+    // Without its proof, a first release counts if it runs without a failure: there is nothing else to return to.
+    let runs_well = || {
+        !slots(&[TaskState::Running, TaskState::Complete]).is_empty()
+            && slots(&[TaskState::Failed, TaskState::Rejected]).is_empty()
+    };
+    let first = Some(service.releases.current).filter(|release| release.id == ReleaseId::FIRST);
+    let is_failed_first =
+        first.is_some_and(|first| first.phase.is_in_progress()) && tasks().next().is_some() && !runs_well();
     let is_unproven =
         service.pending.as_ref().is_some_and(|pending| pending.run.state != RunState::Cancelled)
             || (service.is_unproven || service.held_since().is_some())
                 && (was_tried || tasks().next().is_some())
-            || is_failed_job;
+            || is_failed_job
+            || is_failed_first;
     let recorded = if service.versions.is_empty() { versions.len() } else { service.versions.len() };
     for version in &mut versions[recorded - 1..] {
         let is_withdrawn = service.is_rolled_back_automatically() && version.spec.task != service.spec.task;

@@ -11,7 +11,7 @@ use super::{last_deploy, record, record_of, removal, services_of, staging, write
 use crate::context::Context;
 use crate::control::apply::{self, Applied, Command, NamedNetworks, Safeguards};
 use crate::control::{Denied, resolve};
-use crate::service::versions;
+use crate::service::{release, versions};
 use crate::store::{Draft, View};
 
 /// Commands, and their meaning for a stack.
@@ -52,7 +52,7 @@ pub enum Action {
 /// Fails if a command is denied, or the stack has changed since the client planned them. The draft must be discarded then.
 pub fn apply(draft: &mut Draft, request: &Request, ctx: &mut Context<'_>) -> Result<Vec<Applied>, Denied> {
     let commands = &request.commands;
-    let applied = match &request.intent {
+    let mut applied = match &request.intent {
         None => apply::apply(draft, commands, ctx)?,
         Some(intent) => match intent.action {
             Action::Deploy => deploy(draft, commands, intent, ctx)?,
@@ -66,6 +66,14 @@ pub fn apply(draft: &mut Draft, request: &Request, ctx: &mut Context<'_>) -> Res
         },
     };
     writer::order(draft, commands);
+    // Staging may have deferred a change after its command.
+    for id in draft.services_changed_since(0) {
+        release::record::after_command(draft, &id);
+    }
+    for one in &mut applied {
+        one.release =
+            draft.service(&one.id.as_str().into()).and_then(|service| service.releases.in_progress());
+    }
     Ok(applied)
 }
 
@@ -146,7 +154,11 @@ fn roll_back(
 fn namesake(view: &View, commands: &[Command], removed: &RemovedService) -> Option<Applied> {
     let other = view.service_by_name(&removed.spec.annotations.name)?;
     let removes_it = |command: &Command| matches!(command, Command::RemoveService(name) if resolve::service(view, name).is_ok_and(|one| one.id == other.id));
-    (!commands.iter().any(removes_it)).then(|| Applied { id: other.id.to_string(), changed: false })
+    (!commands.iter().any(removes_it)).then(|| Applied {
+        id: other.id.to_string(),
+        changed: false,
+        release: None,
+    })
 }
 
 fn creation(removed: &RemovedService) -> Command {

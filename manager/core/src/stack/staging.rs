@@ -59,8 +59,11 @@ fn run(
     let due = commands.iter().enumerate().filter(|(at, _)| waiting(*at).is_none());
     let mut results =
         apply(draft, &Vec::from_iter(due.map(|(_, command)| command.clone())), ctx)?.into_iter();
-    let result =
-        |at| waiting(at).map(|one| Applied { id: one.id.clone(), changed: true }).or_else(|| results.next());
+    let result = |at| {
+        waiting(at)
+            .map(|one| Applied { id: one.id.clone(), changed: true, release: None })
+            .or_else(|| results.next())
+    };
     let applied = (0..commands.len()).filter_map(result).collect();
     // A secret that tasks still use is left to the next deploy.
     let counts = |one: &Removal| !one.is_done || !removal::exists(draft, one);

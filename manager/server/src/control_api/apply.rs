@@ -117,7 +117,11 @@ pub(super) fn answer(
     // The services of a stack mostly cause the same warnings.
     let mut seen = std::collections::BTreeSet::new();
     warnings.retain(|warning| seen.insert(warning.clone()));
-    let changes = applied.into_iter().map(|Applied { id, changed }| v1::AppliedChange { id, changed });
+    let changes = applied.into_iter().map(|Applied { id, changed, release }| v1::AppliedChange {
+        id,
+        changed,
+        release: release.map_or(0, |release| release.0),
+    });
     v1::ApplyResponse { changes: changes.collect(), warnings, access_warnings: Vec::new() }
 }
 

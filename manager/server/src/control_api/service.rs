@@ -70,11 +70,12 @@ pub(super) async fn update(
         return Err(Status::invalid_argument("rollback_to: only supported in Apply"));
     }
     let version = request.version;
-    let closed = if request.rollback {
+    let in_progress = |draft: &Draft| draft.service(&id).and_then(|service| service.releases.in_progress());
+    let (release, closed) = if request.rollback {
         shared
             .write(|draft, _| {
                 control::service::rollback(draft, &id, version)?;
-                Ok(change_warnings(draft))
+                Ok((in_progress(draft), change_warnings(draft)))
             })
             .await?
     } else {
@@ -92,7 +93,7 @@ pub(super) async fn update(
         shared
             .write(|draft, _| {
                 update(draft)?;
-                Ok([warnings_about(draft, &id), of_mounts.clone()].concat())
+                Ok((in_progress(draft), [warnings_about(draft, &id), of_mounts.clone()].concat()))
             })
             .await?
     };
@@ -102,8 +103,8 @@ pub(super) async fn update(
     let mut warnings =
         service.map(|s| control::admission::warnings(&view, s.newest_spec())).unwrap_or_default();
     warnings.extend(closed);
-
-    Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings })
+    let release = release.map_or(0, |release| release.0);
+    Ok(v1::UpdateServiceResponse { service: service.map(|s| s.as_ref().into()), warnings, release })
 }
 
 /// Refuses an update by a client that has read the spec without its newer settings. If they are added at this moment, the client's

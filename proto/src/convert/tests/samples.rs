@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_types::service::releases::{Phase, Release, ReleaseId, Releases, Successor};
 use swarm_types::stack::writer::EarlierWriter;
 use swarm_types::task::listening::{AwaitedPorts, DeclaredPorts, Listening, Route};
 use swarm_types::volume::directory;
@@ -420,11 +421,20 @@ pub(super) fn full_service() -> Service {
         follows_changes: true,
         is_previous_unproven: true,
         is_repeated: true,
-        release: Some(swarm_types::service::release::Release {
+        release: Some(swarm_types::service::release::ReleaseFlags {
             held_since: Timestamp(3),
             fallback_version: 8,
             trial: swarm_types::service::release::Trial::Waived,
         }),
+        releases: Releases {
+            current: Release { id: ReleaseId(3), deploy: 4, phase: Phase::Trial },
+            next: Some(Release::new(ReleaseId(4), 5)),
+            ended: vec![Release {
+                id: ReleaseId(2),
+                deploy: 3,
+                phase: Phase::Superseded(Successor { version: 7, deploy: 4 }),
+            }],
+        },
         last_deploy: 4,
         earlier_writers: vec![EarlierWriter {
             service: "s0".into(),

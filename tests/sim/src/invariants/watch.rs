@@ -9,9 +9,9 @@ use swarm_types::task::state::TaskState;
 use super::{
     Planned, broken_slots_use_the_budget, data_is_followed, drains_take_turns, living_hosts_keep_tasks,
     named_resource_is_exclusive, no_acknowledged_write_lost, node_not_oversubscribed, one_writer_per_volume,
-    ports_are_unique, quorum_never_given_away, releases_wait_their_turn, rotation_repeats_nothing,
-    slots_within_spec, state_only_grows, step_comes_first, stopped_before_forgotten, task_keeps_its_node,
-    version_follows_nodes, working_tasks_stay,
+    ports_are_unique, quorum_never_given_away, releases_agree, releases_wait_their_turn,
+    rotation_repeats_nothing, slots_within_spec, state_only_grows, step_comes_first,
+    stopped_before_forgotten, task_keeps_its_node, version_follows_nodes, working_tasks_stay,
 };
 use crate::sim::Sim;
 
@@ -78,6 +78,7 @@ impl Sim {
         self.must("moves_are_safe", found);
         let found = self.invariants.trials.check(before, view, event, base);
         self.must("trial_comes_first", found);
+        self.must("releases_agree", releases_agree::check(event));
         match event {
             Event::Created(Object::Task(task)) => {
                 let removal = self.invariants.removals.get(&task.service).copied();

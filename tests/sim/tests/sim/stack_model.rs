@@ -1,7 +1,7 @@
 //! The stack model: one team's stack on the control loops, with sequences of everyday commands and faults.
 //!
 //! `file.rs` has the stack, `world.rs` the cluster, `client.rs` the commands, `step.rs` the steps and `rules.rs`,
-//! `deploys.rs`, `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
+//! `deploys.rs`, `results.rs`, `trial.rs` and `verdict.rs` what must hold after each. To add a step, add a row to `step::ALL`. `MODEL_SEEDS=A..B` runs those seeds.
 //! `serving.rs` follows the requests to a server without a health check, and `data.rs` the data on `disks.rs`.
 #![allow(clippy::unwrap_used)]
 
@@ -10,6 +10,7 @@ mod data;
 mod deploys;
 mod disks;
 mod file;
+mod results;
 mod rules;
 mod serving;
 mod snapshots;
@@ -25,6 +26,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use file::{File, Variant};
+use results::Commands;
 use rules::Observer;
 use step::Step;
 use swarm_tests_sim::reach::{self, Reached};
@@ -40,6 +42,7 @@ struct Model {
     file: File,
     good: File,
     seen: Observer,
+    commands: Commands,
     /// Time that passes after the present step.
     pause: Duration,
     /// Steps so far, for the message of a failure.
@@ -50,7 +53,15 @@ impl Model {
     fn new(variant: Variant) -> Model {
         let file = File::first(variant);
         let (world, seen) = (World::new(variant), Observer::default());
-        let mut model = Model { world, good: file.clone(), file, seen, pause: SETTLED, log: Vec::new() };
+        let mut model = Model {
+            world,
+            good: file.clone(),
+            file,
+            seen,
+            commands: Commands::default(),
+            pause: SETTLED,
+            log: Vec::new(),
+        };
         model.take(("first deploy", step::deploy_last_good), SETTLED);
         model
     }
@@ -65,10 +76,13 @@ impl Model {
     /// Lets time pass, and checks each change of the store.
     fn wait(&mut self, time: Duration) {
         let end = self.world.now.plus(time);
+        self.check_results(&[]);
+        self.follow_releases();
         for _ in 0..10_000 {
             let before = self.world.view();
             let Some(events) = self.world.advance(end) else { return self.check_state() };
             self.check_commit(&before, &events);
+            self.check_results(&events);
             self.check_no_false_success();
         }
         self.check(false, "the loops come to rest");
@@ -101,6 +115,7 @@ impl Model {
         self.check_result_of_good_file();
         self.take(("scale to 3", |model| step::scale(model, 3)), SETTLED);
         self.check(self.has_converged(), "the good file converges");
+        self.check_no_command_waits();
         let names = self.world.served();
         self.check(names == [self.file.domain.clone()], &format!("only its domain is served\n{names:?}"));
     }
@@ -190,7 +205,7 @@ fn seeded_sequences_keep_the_rules() {
         "scheduler",
         "reaper",
     ];
-    require(&reached, &loops, &["deploys.rs", "rules.rs", "step.rs", "trial.rs", "verdict.rs"]);
+    require(&reached, &loops, &["deploys.rs", "results.rs", "rules.rs", "step.rs", "trial.rs", "verdict.rs"]);
 }
 
 /// Such a fault is found only where a trial can save something, so these sequences keep an old task or roll back.

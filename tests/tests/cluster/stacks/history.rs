@@ -93,3 +93,37 @@ async fn a_service_that_returns_to_the_files_is_not_removed_by_the_deploy_before
     stack.wait_for_record().await;
     assert_eq!(stack.names().await, ["shop_new", "shop_old", "shop_web"]);
 }
+
+#[tokio::test]
+async fn a_deploy_fails_if_its_release_is_superseded_or_undone() {
+    let cluster = cluster().await;
+    let (mut stack, mut pipeline) =
+        (Stack::new(&cluster, "shop".into()), Stack::new(&cluster, "shop".into()));
+    let file = |release: u64, monitor: &str| {
+        format!(
+            "services: {{web: {{image: 'web:{release}', deploy: {{update_config: {{monitor: {monitor}}}}}}}}}"
+        )
+    };
+    stack.deploy(&file(1, "50ms"), "--prune").await.unwrap();
+    for (release, words) in
+        [(2, "deploy 3 (version 3) superseded this release"), (4, "a rollback undid this release")]
+    {
+        let interrupt = async {
+            eventually("the deploy has begun", || async {
+                let revision = stack.stored().await[0].spec.revision();
+                (revision == release).then_some(()).ok_or(format!("deploy {revision}"))
+            })
+            .await;
+            if release == 2 {
+                stack.deploy(&file(3, "50ms"), "--prune").await
+            } else {
+                stack.roll_back().await
+            }
+        };
+        let slow = file(release, "1h");
+        let (waiting, later) = tokio::join!(pipeline.deploy(&slow, "--prune"), interrupt);
+        later.unwrap();
+        let text = waiting.unwrap_err();
+        assert!(text.contains(words) && !text.contains("Undo:"), "{text}");
+    }
+}

@@ -6,7 +6,7 @@
 //! Start:   [`running`], [`ended`], [`fail`].
 
 use swarm_types::meta::REVISION_LABEL;
-use swarm_types::service::release::{Release, Trial};
+use swarm_types::service::release::{ReleaseFlags, Trial};
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::FailureAction;
 use swarm_types::time::Timestamp;
@@ -20,6 +20,7 @@ use crate::domain::access;
 use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::change::Rollback;
+use crate::service::release::record;
 use crate::slot;
 use crate::slot::Cause;
 use crate::slot::state::slot_of;
@@ -83,7 +84,7 @@ pub(super) fn put_status(plan: &mut Plan, service: &Service, status: UpdateStatu
         return;
     }
     let why = reason(status.state);
-    plan.put_service(Service { update_status: Some(status), ..service.clone() }, why);
+    record::put(plan, Service { update_status: Some(status), ..service.clone() }, why);
 }
 
 /// Pauses the update, or begins a rollback if that is requested and possible.
@@ -125,7 +126,7 @@ pub(super) fn fail(
     };
     let message = format!("{word} paused due to {why}");
     // This also applies to a template that worked before, such as that of a rollback.
-    let release = service.release.map(|release| Release { trial: Trial::Due, ..release });
+    let release = service.release.map(|release| ReleaseFlags { trial: Trial::Due, ..release });
     let service = &Service { is_unproven: true, release, ..service.clone() };
     put_status(plan, service, UpdateStatus { state, started_at, completed_at: Timestamp::ZERO, message });
     None
