@@ -250,6 +250,10 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
                 (spec.knows_schedule, spec.knows_pre_deploy) =
                     (sender.knows_schedule, sender.knows_pre_deploy);
             }
+            if then.releases.is_empty() {
+                assert_eq!(service.current_release, then.spec_version, "its release is inferred");
+                (service.releases, service.current_release, service.next_release) = (Vec::new(), 0, 0);
+            }
             v1::Service { spec_at: if then.spec_at == 0 { 0 } else { service.spec_at }, ..service }
         };
         assert_same(view.services().map(|s| as_then(s)), then.clone().into_iter());
