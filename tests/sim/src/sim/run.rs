@@ -6,7 +6,7 @@ use swarm_manager_core::allocator::address::free_again;
 use swarm_manager_core::store::View;
 use swarm_types::cluster::ClusterSpec;
 use swarm_types::cluster::version::Version;
-use swarm_types::service::UpdateState;
+use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::time::Timestamp;
 
@@ -186,7 +186,9 @@ fn in_quarantine(view: &View, now: Timestamp) -> bool {
 /// Returns true if the monitoring period of a task is still running, at whose end the leader may record that its
 /// template works.
 fn is_monitored(view: &View, now: Timestamp) -> bool {
-    view.services().filter(|service| service.is_unproven).any(|service| {
+    let has_no_result =
+        |service: &Service| service.is_unproven || service.releases.current.phase.is_in_progress();
+    view.services().filter(|service| has_no_result(service)).any(|service| {
         let period = service.spec.update.watch().max(service.spec.rollback_policy().watch());
         let began = |task: &Task| task.status.running_since.max(task.status.confirmed_at);
         let mut tasks = view.tasks_of_service(&service.id).filter(|task| task.is_live());
