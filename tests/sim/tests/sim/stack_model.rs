@@ -262,6 +262,16 @@ fn scaling_down_removes_the_broken_slot_although_its_old_task_was_lost() {
     model.finish();
 }
 
+/// A task of the loop has just started when its host shuts down.
+#[test]
+fn a_crash_loop_stays_a_problem_when_a_reboot_stops_its_task() {
+    let mut model = Model::new(Variant { has_step: false, ..Variant::of(15_080_285_640_525_405_257) });
+    for name in ["rename the domain", "repeat the failed deploy", "reboot"] {
+        model.take(step::named(name), SETTLED);
+    }
+    model.finish();
+}
+
 #[test]
 #[ignore = "takes minutes: cargo xtask prove stacks/model"]
 fn all_three_steps_keep_the_rules() {

@@ -103,17 +103,23 @@ fn has_ended_early(task: &Task) -> bool {
         || (task.status.state == TaskState::Complete && is_server && lifetime(task) < SHORTEST_WORK)
 }
 
+/// True if a task was stopped, as in a reboot, before the end of the monitoring period. That is no sign of a recovery.
+fn was_cut_short(task: &Task, now: Timestamp) -> bool {
+    match task.status.state {
+        TaskState::Shutdown => lifetime(task) < UPDATE_MONITOR,
+        TaskState::Running => !task.is_wanted() && now.since(task.status.running_since) < UPDATE_MONITOR,
+        _ => false,
+    }
+}
+
 /// Returns the failures in a row that `task` follows, the last one first; none once the slot has recovered. After one failure
 /// it has as soon as a task runs. In a crash loop, the task must also outlive the earlier ones.
 fn failures<'a>(slot: &'a Slot, task: &'a Task, now: Timestamp) -> Vec<&'a Arc<Task>> {
     let kept = slot.tasks.iter().rev().filter(|other| other.desired_state < TaskState::Remove);
     let earlier = kept.skip_while(|other| other.id != task.id).skip(usize::from(!has_failed(task)));
-    // A task that was stopped before it ran, as in a reboot, is no sign of a recovery.
-    let was_tried =
-        |old: &&Arc<Task>| !old.status.running_since.is_zero() || old.status.state != TaskState::Shutdown;
     let all: Vec<_> = earlier
         .take_while(|old| old.template().matches(task.template()))
-        .filter(was_tried)
+        .filter(|old| !was_cut_short(old, now))
         .take_while(|old| has_ended_early(old))
         .collect();
     if !runs(task) {
