@@ -115,9 +115,17 @@ pub(super) fn order(draft: &mut Draft, commands: &[Command]) {
             let waiting =
                 || changed.iter().filter(|one| one.id == taker.id || rest.is_none() && has_step(one));
             for place in places {
-                let writer =
-                    EarlierWriter { service: giver.id, name: giver.spec.annotations.name.clone(), place };
-                waiting().for_each(|service| add(draft, &service.id, &writer));
+                // The giver may still be waiting for its own predecessor.
+                let mut writers = giver.earlier_writers.clone();
+                writers.retain(|earlier| earlier.place == place && view.service(&earlier.service).is_none());
+                writers.push(EarlierWriter {
+                    service: giver.id,
+                    name: giver.spec.annotations.name.clone(),
+                    place,
+                });
+                for writer in &writers {
+                    waiting().for_each(|service| add(draft, &service.id, writer));
+                }
             }
         }
     }

@@ -262,6 +262,17 @@ fn scaling_down_removes_the_broken_slot_although_its_old_task_was_lost() {
     model.finish();
 }
 
+#[test]
+fn a_writer_that_is_renamed_twice_waits_for_the_first_one() {
+    let mut model = Model::new(Variant::of(3054));
+    for (name, seconds) in
+        [("drain", 8), ("leader change", 240), ("the client dies", 8), ("stack rollback", 240)]
+    {
+        model.take(step::named(name), Duration::from_secs(seconds));
+    }
+    model.finish();
+}
+
 /// A task of the loop has just started when its host shuts down.
 #[test]
 fn a_crash_loop_stays_a_problem_when_a_reboot_stops_its_task() {
