@@ -281,6 +281,8 @@ fn a_crash_loop_stays_a_problem_when_a_reboot_stops_its_task() {
         model.take(step::named(name), SETTLED);
     }
     model.finish();
+    // Here a drain stops one that has not started.
+    run_sequence(Variant::of(1273), step::ALL, 1273);
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn was_cut_short(task: &Task, now: Timestamp) -> bool {
     match task.status.state {
         TaskState::Shutdown => lifetime(task) < UPDATE_MONITOR,
         TaskState::Running => !task.is_wanted() && now.since(task.status.running_since) < UPDATE_MONITOR,
-        _ => false,
+        state => state < TaskState::Running && !task.is_wanted(),
     }
 }
 
