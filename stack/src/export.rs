@@ -59,8 +59,8 @@ pub fn version(name: &str, cluster: &Cluster) -> String {
         return NO_VERSION.into();
     }
     let mut state = write(Some(name), &services, cluster).unwrap_or_default();
-    for Service { id, spec_at, pending, .. } in services {
-        let _ = write!(state, "{id} {spec_at} {} ", pending.is_some());
+    for Service { id, spec_at, releases, .. } in services {
+        let _ = write!(state, "{id} {spec_at} {} ", releases.next.is_some());
     }
     let _ = write!(state, "{}", last_deploy(name, cluster));
     format!("{:016x}", fnv(state.as_bytes()))

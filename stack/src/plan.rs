@@ -329,7 +329,7 @@ fn services(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
         // The files accept the rollback of one service. That state gets a number, so that a later rollback can return to it.
         let is_accepted = is_in_effect && old.last_deploy == last && old.spec.revision() < last;
         // The update repeats a release whose step has failed, or dismisses it.
-        if !differences.is_empty() || !is_same || old.pending.is_some() || is_accepted {
+        if !differences.is_empty() || !is_same || old.pending().is_some() || is_accepted {
             plan.is_new_deploy |= !changed.is_empty() || !repeats(&new, old, &stack.name, cluster);
             plan.steps.push(Step::UpdateService {
                 old: Box::new(old.clone()),
@@ -355,12 +355,12 @@ fn may_wait_in_vain(service: &Service, cluster: &Cluster) -> bool {
             .iter()
             .any(|one| one.service.eq_ignore_ascii_case(&other.spec.annotations.name))
     };
-    service.held_since().is_some()
+    service.is_held()
         && cluster
             .services
             .iter()
             .filter(is_dependency)
-            .any(|other| other.spec_version > 1 || other.previous_spec.is_some())
+            .any(|other| other.spec_version > 1 || other.previous_spec().is_some())
 }
 
 /// True if the last deploy requested the same spec, and the managers have rolled it back.

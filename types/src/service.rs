@@ -1,12 +1,18 @@
 //! Services: the tasks that the user wants to run.
 //!
-//! Files in reading order: `version.rs`, `releases.rs`, `release.rs`, `pre_deploy.rs`, `rollout.rs`. In other crates: `manager/core/src/service.rs`.
+//! Files in reading order: `version.rs`, `releases.rs`, `phase.rs`, `gate.rs`, `status.rs`, `release.rs`, `pre_deploy.rs`,
+//! `rollout.rs`. In other crates: `manager/core/src/service.rs`.
 
+pub mod gate;
+pub mod phase;
 pub mod pre_deploy;
 pub mod release;
 pub mod releases;
 pub mod rollout;
+pub mod status;
 pub mod version;
+
+pub use status::{UpdateState, UpdateStatus};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +23,11 @@ use crate::job::run::Runs;
 use crate::job::schedule::JobSchedule;
 use crate::meta::{Annotations, Meta};
 use crate::network::endpoint::{Endpoint, EndpointSpec};
-use crate::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use crate::service::release::ReleaseFlags;
+use crate::service::pre_deploy::PreDeploy;
 use crate::service::releases::Releases;
 use crate::service::version::ServiceVersion;
-use crate::stack::writer::EarlierWriter;
 use crate::task::policy::UpdatePolicy;
 use crate::task::{self, TaskSpec};
-use crate::time::Timestamp;
 
 /// A service as stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -40,25 +43,12 @@ pub struct Service {
     pub spec_at: u64,
     /// Counter of changes of [`ServiceSpec::task`]. Each task stores the number from which it was created.
     pub spec_version: u64,
-    /// Identity of the template: the `spec_version` at which the service first had it. A rollback returns to an earlier number.
-    /// 0: a manager before 0.6.0 has written the service since it got the template.
-    pub release_number: u64,
-    /// The same for the template of `previous_spec`.
-    pub previous_release_number: u64,
-    /// Spec before the last change. While an update has not succeeded, it is the last spec that worked.
-    pub previous_spec: Option<Box<ServiceSpec>>,
-    /// True from a change of the template until that is known to work.
-    pub is_unproven: bool,
     /// True if its slots stay with the directories that they have changed. False until the next release of a service that an
     /// earlier version has stored.
     pub follows_changes: bool,
-    /// True if the previous spec was taken back before it had worked.
-    pub is_previous_unproven: bool,
     /// True if the last update came from a client of Docker's API and changed nothing.
     pub is_repeated: bool,
-    /// State of the release of its template. None if the service was stored without one.
-    pub release: Option<ReleaseFlags>,
-    /// Its last releases, with their results.
+    /// What it runs, is about to run, and can return to.
     pub releases: Releases,
     /// Highest number of a stack deploy that has changed it, even if that was rolled back; 0: none, or unknown.
     pub last_deploy: u64,
@@ -66,22 +56,12 @@ pub struct Service {
     pub versions: Vec<Arc<ServiceVersion>>,
     /// Runs of a job that has a schedule, or had one.
     pub runs: Option<Box<Runs>>,
-    /// Change that waits for a pre-deploy step, or has failed with it.
-    pub pending: Option<Box<PendingRelease>>,
-    /// Last pre-deploy step that has succeeded.
-    pub migration: Option<Box<Migration>>,
     /// Virtual addresses and published ports. Written by the allocator.
     pub endpoint: Endpoint,
-    /// Progress of the last change.
-    pub update_status: Option<UpdateStatus>,
     /// True if a user who is limited to stacks has chosen its middlewares or aliases. They count only within its stack.
     pub is_stack_scoped: bool,
     /// Domains of the cluster that have answered as login services of this one, by the host and path of the login URL.
     pub login_routes: BTreeMap<String, LoginRoute>,
-    /// Ports and domains that the last automatic rollback has opened to more clients: see [`Service::rollback_warnings`].
-    pub opened_by_rollback: Vec<String>,
-    /// Services that still write to data which a deploy or rollback has given to another. Its release and step wait for them.
-    pub earlier_writers: Vec<EarlierWriter>,
 }
 
 /// Domain of the cluster that answers at the URL of a login service.
@@ -94,37 +74,10 @@ pub struct LoginRoute {
 }
 
 impl Service {
-    /// Returns the spec to which a rollback returns.
-    pub fn rollback_spec(&self) -> Option<&ServiceSpec> {
-        self.previous_spec.as_deref().filter(|_| !self.is_previous_unproven)
-    }
-
     /// True if Docker's API has the current spec as the previous one, because the last update has changed nothing. An update
     /// that has not succeeded keeps the last spec that worked.
     pub fn repeats_itself(&self) -> bool {
-        self.is_repeated && !self.is_unproven && self.pending.is_none()
-    }
-
-    /// True if the last change is a rollback that the managers began. After one by a user, the replaced spec is the previous one.
-    pub fn is_rolled_back_automatically(&self) -> bool {
-        let state = self.update_status.as_ref().map(|status| status.state);
-        let is_rollback = matches!(
-            state,
-            Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted)
-        );
-        is_rollback && self.previous_spec.is_none()
-    }
-
-    /// True if its update or rollback is paused.
-    pub fn is_paused(&self) -> bool {
-        let state = self.update_status.as_ref().map(|status| status.state);
-        matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
-    }
-
-    /// Returns the warnings of an automatic rollback, if that was the last change of the service.
-    pub fn rollback_warnings(&self) -> &[String] {
-        // Every later change makes a previous spec.
-        if self.previous_spec.is_none() { &self.opened_by_rollback } else { &[] }
+        self.is_repeated && !self.is_unproven() && self.pending().is_none()
     }
 
     /// True if only runs create tasks. That still holds for a job whose schedule was removed, until its template changes:
@@ -252,6 +205,10 @@ impl Mode {
     pub fn is_job(self) -> bool {
         matches!(self, Mode::ReplicatedJob { .. } | Mode::GlobalJob)
     }
+    /// True if no task is wanted.
+    pub fn is_stopped(self) -> bool {
+        matches!(self, Mode::Replicated { replicas: 0 } | Mode::ReplicatedJob { completions: 0, .. })
+    }
     /// True if each task belongs to a node, false if it belongs to a numbered slot.
     pub fn is_per_node(self) -> bool {
         matches!(self, Mode::Global | Mode::GlobalJob)
@@ -261,44 +218,5 @@ impl Mode {
 impl Default for Mode {
     fn default() -> Self {
         Mode::Replicated { replicas: 1 }
-    }
-}
-
-/// Progress of the rollout of a change.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct UpdateStatus {
-    /// State of the rollout.
-    pub state: UpdateState,
-    /// Start of the rollout.
-    pub started_at: Timestamp,
-    /// End of the rollout; zero while it is in progress.
-    pub completed_at: Timestamp,
-    /// Description of the progress for the user.
-    pub message: String,
-}
-
-/// State of a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum UpdateState {
-    #[default]
-    Updating,
-    Paused,
-    Completed,
-    RollbackStarted,
-    RollbackPaused,
-    RollbackCompleted,
-}
-
-impl UpdateState {
-    /// Docker's name of the state.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            UpdateState::Updating => "updating",
-            UpdateState::Paused => "paused",
-            UpdateState::Completed => "completed",
-            UpdateState::RollbackStarted => "rollback_started",
-            UpdateState::RollbackPaused => "rollback_paused",
-            UpdateState::RollbackCompleted => "rollback_completed",
-        }
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use crate::container::ContainerSpec;
 use crate::container::setting::{SETTINGS, ValueMut};
 use crate::node::{Availability, Node, NodeState, Role};
-use crate::service::{Mode, ServiceSpec};
+use crate::service::pre_deploy::PendingRelease;
+use crate::service::releases::{Previous, Releases};
+use crate::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::task::TaskSpec;
 use crate::task::placement::{Constraint, Platform};
 use crate::task::policy::RestartPolicy;
@@ -22,6 +24,23 @@ pub fn set_all(spec: &mut ContainerSpec) {
             ValueMut::Pairs(pairs) => *pairs = [(format!("name{number}"), "a".to_owned())].into(),
         }
     }
+}
+
+/// Returns the releases of a service that has replaced this spec, and has worked since.
+pub fn releases_after(spec: ServiceSpec) -> Releases {
+    Releases { previous: Some(Box::new(Previous { spec, ..Previous::default() })), ..Releases::default() }
+}
+
+/// Returns a service whose update is in this state.
+pub fn with_update(mut service: Service, state: UpdateState) -> Service {
+    service.releases.current.set_status(Some(UpdateStatus { state, ..UpdateStatus::default() }));
+    service
+}
+
+/// Returns a service with this next release.
+pub fn with_pending(mut service: Service, pending: PendingRelease) -> Service {
+    service.releases.next = Some(Box::new(pending));
+    service
 }
 
 /// Builds a [`ServiceSpec`].

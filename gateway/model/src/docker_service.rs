@@ -15,7 +15,7 @@ pub fn service(service: &Service, networks: &[Network], with_defaults: bool) -> 
     if service.repeats_itself() {
         out["PreviousSpec"] = inspect::spec(&service.spec);
         as_sent(&mut out["PreviousSpec"], &service.spec, false);
-    } else if let Some(previous) = &service.previous_spec {
+    } else if let Some(previous) = service.previous_spec() {
         as_sent(&mut out["PreviousSpec"], previous, false);
     }
     if service.spec.mode.is_job() {

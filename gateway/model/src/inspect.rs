@@ -27,7 +27,7 @@ pub(crate) const NAMED: char = '=';
 pub fn service(service: &Service, networks: &[Network]) -> Value {
     let mut out = head(service.id, &service.meta);
     out.insert("Spec".into(), spec(&service.spec));
-    if let Some(previous) = &service.previous_spec {
+    if let Some(previous) = service.previous_spec() {
         out.insert("PreviousSpec".into(), spec(previous));
     }
     extension::add(&mut out, &service.spec);

@@ -169,7 +169,7 @@ async fn needed(daemon: &Daemon) -> Outcome<Vec<String>> {
         return Ok(Vec::new());
     }
     let services = super::service::stored(daemon).await?;
-    let specs = services.iter().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
+    let specs = services.iter().flat_map(|service| [Some(&service.spec), service.previous_spec()]);
     Ok(specs.flatten().map(|spec| spec.task.container.image.clone()).collect())
 }
 

@@ -296,7 +296,7 @@ fn settles_at(view: &View, service: &Service) -> Timestamp {
 }
 
 fn is_updating(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
 }
 

@@ -6,11 +6,12 @@
 //! Start:   [`update`].
 //!
 //! Files in reading order: `versions.rs`, `change.rs`, `consequence.rs`, `release.rs`, `template.rs`, `update.rs`, `rollout.rs`,
-//! `rotation.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates: `types/src/service.rs`.
+//! `rotation.rs`, `gate.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates: `types/src/service.rs`.
 
 pub(crate) mod change;
 pub(crate) mod consequence;
 pub mod dependency;
+pub(crate) mod gate;
 pub mod pre_deploy;
 pub mod rebalance;
 pub(crate) mod release;

@@ -213,19 +213,22 @@ impl Testbed {
             None => {
                 let mut new =
                     Service { id: self.ids.next_id().into(), spec, spec_version: 1, ..Service::default() };
-                release::hold_from(&mut new, self.now);
+                new.releases.current.id = swarm_types::service::releases::ReleaseId::NONE;
+                release::begin_first(&draft, &mut new);
                 new
             }
             Some(old) => {
                 let mut new = Service::clone(&old);
-                change::replace_spec(&view, &mut new, spec, self.now);
-                Service { update_status: None, ..new }
+                change::replace_spec(&draft, &mut new, spec, None);
+                new.releases.current.set_status(None);
+                new
             }
         };
         let id = service.id;
         self.change(|d| {
             d.put_service(service);
             release::number(d, &id);
+            release::note_scale(d, &id);
         });
         id
     }
@@ -366,7 +369,7 @@ impl Testbed {
     /// Returns the state and the message of the service's update.
     pub(crate) fn update_of(&self, service: &ServiceId) -> String {
         let view = self.view();
-        let status = view.service(service).and_then(|s| s.update_status.clone());
+        let status = view.service(service).and_then(|s| s.update_status());
         status.map_or("none".into(), |s| format!("{}: {}", s.state.as_str(), s.message))
     }
 }

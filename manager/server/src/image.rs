@@ -35,9 +35,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Returns the images of all services, including those of their previous specs, which a rollback needs.
 pub(crate) fn of_services(view: &View) -> Vec<String> {
-    let specs = view.services().flat_map(|service| {
-        [Some(&service.spec), Some(service.newest_spec()), service.previous_spec.as_deref()]
-    });
+    let specs = view
+        .services()
+        .flat_map(|service| [Some(&service.spec), Some(service.newest_spec()), service.previous_spec()]);
     let images: BTreeSet<&String> = specs.flatten().map(|spec| &spec.task.container.image).collect();
     images.into_iter().cloned().collect()
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use swarm_types::id::ServiceId;
+use swarm_types::service::gate::{AwaitedStep, Dependencies};
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy, Run, RunState, TIMEOUT};
 use swarm_types::time::Timestamp;
 
+use super::release::release_id;
 use super::{Malformed, id, ms, nested};
 use crate::v1;
 use v1::step_run::State;
@@ -63,9 +64,11 @@ impl From<&PendingRelease> for v1::PendingRelease {
     fn from(p: &PendingRelease) -> Self {
         v1::PendingRelease {
             spec: Some((&p.spec).into()),
-            is_first: p.is_first,
+            is_first: false,
             has_step: p.has_step,
-            awaits: p.awaits.iter().map(ToString::to_string).collect(),
+            dependencies: p.dependencies.as_ref().map(Into::into),
+            awaits: p.awaits.iter().map(|step| step.service.to_string()).collect(),
+            awaited_releases: p.awaits.iter().map(|step| step.release.unwrap_or_default().0).collect(),
             awaited_failure: p.awaited_failure.clone(),
             run: Some((&p.run).into()),
         }
@@ -75,15 +78,18 @@ impl From<&PendingRelease> for v1::PendingRelease {
 impl TryFrom<v1::PendingRelease> for PendingRelease {
     type Error = Malformed;
     fn try_from(p: v1::PendingRelease) -> Result<Self, Malformed> {
-        let awaits: Result<Vec<ServiceId>, Malformed> =
-            p.awaits.iter().map(|text| id(text, "pending.awaits")).collect();
+        let step = |(at, text): (usize, &String)| {
+            let release = p.awaited_releases.get(at).copied().and_then(release_id);
+            Ok(AwaitedStep { service: id(text, "pending.awaits")?, release })
+        };
         Ok(PendingRelease {
+            awaits: p.awaits.iter().enumerate().map(step).collect::<Result<_, Malformed>>()?,
             spec: nested(p.spec, "pending.spec")?,
-            is_first: p.is_first,
             has_step: p.has_step,
-            awaits: awaits?,
+            dependencies: p.dependencies.map(Dependencies::try_from).transpose()?,
             awaited_failure: p.awaited_failure,
             run: nested(p.run, "pending.run")?,
+            ..PendingRelease::default()
         })
     }
 }
@@ -115,6 +121,7 @@ impl TryFrom<v1::Migration> for Migration {
 
 #[cfg(test)]
 mod tests {
+    use swarm_types::service::releases::ReleaseId;
     use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
     use swarm_types::service::{Service, ServiceSpec};
 
@@ -127,22 +134,20 @@ mod tests {
         let run = Run { state: RunState::Failed, task: "t".into(), since: Timestamp(7), message: "m".into() };
         let pending = PendingRelease {
             spec: spec.clone(),
-            is_first: true,
+            id: ReleaseId(2),
+            deploy: 3,
+            dependencies: Some(Dependencies { since: Timestamp(4), needs: None }),
             has_step: true,
-            awaits: vec!["other".into()],
+            awaits: vec![AwaitedStep { service: "other".into(), release: Some(ReleaseId(5)) }],
             awaited_failure: "other has failed".into(),
             run: run.clone(),
         };
         let migration =
             Migration { spec, spec_version: 2, at: Timestamp(5), is_rolled_back: true, undo: Some(run) };
-        let (pending, migration) = (Some(Box::new(pending)), Some(Box::new(migration)));
-        let read = Service::try_from(v1::Service::from(&Service {
-            pending: pending.clone(),
-            migration: migration.clone(),
-            ..Service::default()
-        }));
-        let read = read.unwrap();
-        assert_eq!((read.pending, read.migration), (pending, migration));
+        let mut service = Service::default();
+        service.releases.next = Some(Box::new(pending));
+        service.releases.migration = Some(Box::new(migration));
+        assert_eq!(Service::try_from(v1::Service::from(&service)).unwrap(), service);
     }
 
     #[test]

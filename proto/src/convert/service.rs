@@ -8,9 +8,7 @@ use swarm_types::domain::rule::Rules;
 use swarm_types::job::run::Runs;
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::network::endpoint::{Endpoint, EndpointSpec};
-use swarm_types::service::pre_deploy::{Migration, PendingRelease, PreDeploy};
-use swarm_types::service::release::{ReleaseFlags, Trial};
-use swarm_types::service::releases::Releases;
+use swarm_types::service::pre_deploy::PreDeploy;
 use swarm_types::service::{
     Dependency, DependencyCondition, LoginRoute, Mode, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -171,27 +169,13 @@ impl From<&Service> for v1::Service {
             runs: s.runs.as_deref().map(Into::into),
             spec_version: s.spec_version,
             spec_at: s.spec_at,
-            previous_spec: s.previous_spec.as_deref().map(Into::into),
-            versions: Vec::new(),
-            pending: s.pending.as_deref().map(v1::PendingRelease::from).into_iter().collect(),
-            migration: s.migration.as_deref().map(v1::Migration::from).into_iter().collect(),
-            update_status: s.update_status.as_ref().map(Into::into),
             endpoint: Some((&s.endpoint).into()),
             stack_scoped: s.is_stack_scoped,
             login_routes: s.login_routes.iter().map(|(url, route)| (url.clone(), route.into())).collect(),
-            opened_by_rollback: s.opened_by_rollback.clone(),
-            earlier_writers: s.earlier_writers.iter().map(Into::into).collect(),
-            is_unproven: s.is_unproven,
             follows_changes: s.follows_changes,
-            is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
-            release: s.release.map(Into::into),
-            releases: s.releases.all().map(Into::into).collect(),
-            current_release: s.releases.current.id.0,
-            next_release: s.releases.next.map_or(0, |next| next.id.0),
             last_deploy: s.last_deploy,
-            release_number: s.release_number,
-            previous_release_number: s.previous_release_number,
+            ..super::release::write(s)
         }
     }
 }
@@ -210,67 +194,26 @@ impl From<v1::LoginRoute> for LoginRoute {
 
 impl TryFrom<v1::Service> for Service {
     type Error = Malformed;
-    fn try_from(s: v1::Service) -> Result<Self, Malformed> {
-        let previous =
-            s.previous_spec.map(|p| ServiceSpec::try_from(p).map_err(|e| e.within("previous_spec")));
-        let (id, meta) = (id(&s.id, "id")?, required(s.meta, "meta")?.into());
-        let spec: ServiceSpec = nested(s.spec, "spec")?;
-        let previous = previous.transpose()?;
+    fn try_from(mut s: v1::Service) -> Result<Self, Malformed> {
+        let login_routes = std::mem::take(&mut s.login_routes);
         let service = Service {
-            id,
-            meta,
-            versions: super::service_version::versions(s.versions, &spec, previous.as_ref())?,
-            spec,
-            runs: s.runs.map(Runs::try_from).transpose()?.map(Box::new),
+            id: id(&s.id, "id")?,
+            meta: required(s.meta, "meta")?.into(),
+            spec: nested(s.spec.take(), "spec")?,
+            runs: s.runs.take().map(Runs::try_from).transpose()?.map(Box::new),
             spec_version: s.spec_version,
             spec_at: s.spec_at,
-            previous_spec: previous.map(Box::new),
-            pending: s.pending.into_iter().next().map(PendingRelease::try_from).transpose()?.map(Box::new),
-            migration: s.migration.into_iter().next().map(Migration::try_from).transpose()?.map(Box::new),
-            update_status: s.update_status.map(UpdateStatus::try_from).transpose()?,
-            endpoint: s.endpoint.map(Endpoint::try_from).transpose()?.unwrap_or_default(),
+            endpoint: s.endpoint.take().map(Endpoint::try_from).transpose()?.unwrap_or_default(),
             is_stack_scoped: s.stack_scoped,
-            login_routes: s.login_routes.into_iter().map(|(url, route)| (url, route.into())).collect(),
-            opened_by_rollback: s.opened_by_rollback,
-            earlier_writers: super::stack::all(s.earlier_writers)?,
-            is_unproven: s.is_unproven,
+            login_routes: login_routes.into_iter().map(|(url, route)| (url, route.into())).collect(),
             follows_changes: s.follows_changes,
-            is_previous_unproven: s.is_previous_unproven,
             is_repeated: s.is_repeated,
-            release: s.release.map(Into::into),
-            release_number: s.release_number,
-            previous_release_number: s.previous_release_number,
             last_deploy: s.last_deploy,
-            releases: Releases::default(),
+            ..Service::default()
         };
-        let releases = super::release::releases(s.releases, s.current_release, s.next_release, &service)?;
-        Ok(Service { releases, ..service })
-    }
-}
-
-impl From<ReleaseFlags> for v1::Release {
-    fn from(r: ReleaseFlags) -> Self {
-        let trial = match r.trial {
-            Trial::Due => v1::release::Trial::Due,
-            Trial::Passed => v1::release::Trial::Passed,
-            Trial::Waived => v1::release::Trial::Waived,
-        };
-        v1::Release {
-            held_since_ms: r.held_since.0,
-            fallback_version: r.fallback_version,
-            trial: trial.into(),
-        }
-    }
-}
-
-impl From<v1::Release> for ReleaseFlags {
-    fn from(r: v1::Release) -> Self {
-        let trial = match r.trial() {
-            v1::release::Trial::Due => Trial::Due,
-            v1::release::Trial::Passed => Trial::Passed,
-            v1::release::Trial::Waived => Trial::Waived,
-        };
-        ReleaseFlags { held_since: Timestamp(r.held_since_ms), fallback_version: r.fallback_version, trial }
+        let service = super::release::read(&mut s, service)?;
+        let versions = super::service_version::versions(s.versions, &service.spec, service.previous_spec())?;
+        Ok(Service { versions, ..service })
     }
 }
 

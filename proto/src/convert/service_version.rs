@@ -57,7 +57,7 @@ impl v1::Service {
 
 /// Returns a version without its spec if the service has that too.
 fn within(service: &Service, version: &ServiceVersion) -> v1::ServiceVersion {
-    let is_previous_spec = service.previous_spec.as_deref() == Some(&version.spec);
+    let is_previous_spec = service.previous_spec() == Some(&version.spec);
     if !is_previous_spec && service.spec != version.spec {
         return version.into();
     }
@@ -131,7 +131,7 @@ mod tests {
         let service = Service {
             id: "s".into(),
             spec: spec(3),
-            previous_spec: Some(Box::new(spec(2))),
+            releases: swarm_types::testing::releases_after(spec(2)),
             versions: (1..=3).map(version).map(Arc::new).collect(),
             ..Service::default()
         };

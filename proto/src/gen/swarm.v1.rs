@@ -1791,15 +1791,18 @@ pub struct Service {
     /// Its last releases. Empty if a manager of 0.6.0 wrote the service.
     #[prost(message, repeated, tag = "1670")]
     pub releases: ::prost::alloc::vec::Vec<ServiceRelease>,
-    /// ID of the release of `spec`.
+    /// ID of the release of `spec`. 0 while the first release is waiting for its step.
     #[prost(uint64, tag = "1671")]
     pub current_release: u64,
-    /// ID of the release of `pending`. 0 if there is none, or if that is the first release or only amends the current one.
+    /// ID of the release of `pending`. It equals `current_release` if the change only amends that one.
     #[prost(uint64, tag = "1672")]
     pub next_release: u64,
+    /// Facts about the release of `previous_spec`.
+    #[prost(message, optional, tag = "1673")]
+    pub previous_release: ::core::option::Option<PreviousRelease>,
 }
-/// One attempt to give a service something else to run. Scaling, labels and restarts begin no release.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// One attempt to give a service something else to run. Scaling and labels begin no release.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceRelease {
     /// Identity among the releases of the service. The first one has 1.
     #[prost(uint64, tag = "1")]
@@ -1815,6 +1818,16 @@ pub struct ServiceRelease {
     /// With SUPERSEDED: the number of its stack deploy. 0 if it was another command.
     #[prost(uint64, tag = "5")]
     pub successor_deploy: u64,
+    /// For the current release: ID of the one that brought what it runs. That is an earlier one for a rollback, a restart
+    /// and a rotation.
+    #[prost(uint64, tag = "6")]
+    pub base: u64,
+    /// For the current release: what its template has shown.
+    #[prost(enumeration = "service_release::Proof", tag = "7")]
+    pub proof: i32,
+    /// For the current release: its wait for other services.
+    #[prost(message, optional, tag = "8")]
+    pub dependencies: ::core::option::Option<ReleaseDependencies>,
 }
 /// Nested message and enum types in `ServiceRelease`.
 pub mod service_release {
@@ -1880,6 +1893,91 @@ pub mod service_release {
             }
         }
     }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Proof {
+        /// No batch has passed since it was deployed, or since its update was paused.
+        Due = 0,
+        /// Its first batch has passed.
+        Passed = 1,
+        /// It needs no trial.
+        Waived = 2,
+        /// Its tasks have passed, or it returns to a good release.
+        Worked = 3,
+    }
+    impl Proof {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Due => "DUE",
+                Self::Passed => "PASSED",
+                Self::Waived => "WAIVED",
+                Self::Worked => "WORKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DUE" => Some(Self::Due),
+                "PASSED" => Some(Self::Passed),
+                "WAIVED" => Some(Self::Waived),
+                "WORKED" => Some(Self::Worked),
+                _ => None,
+            }
+        }
+    }
+}
+/// The wait of a release for the services in its `depends_on`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseDependencies {
+    /// Time of the deploy.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// One for each of those services that existed and wanted tasks then.
+    #[prost(message, repeated, tag = "2")]
+    pub needs: ::prost::alloc::vec::Vec<NeededRelease>,
+    /// True if `needs` is unknown, because a manager of 0.6.0 stored the wait.
+    #[prost(bool, tag = "3")]
+    pub is_inferred: bool,
+}
+/// The release of a dependency that another release needs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NeededRelease {
+    /// ID of the dependency.
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// Lowest `ServiceRelease.base` that it may have.
+    #[prost(uint64, tag = "2")]
+    pub release: u64,
+    /// ID of its first release that was not deployed before the waiting one.
+    #[prost(uint64, tag = "3")]
+    pub first_joint: u64,
+}
+/// A release as it was before the last change.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviousRelease {
+    /// See `ServiceRelease.base`.
+    #[prost(uint64, tag = "1")]
+    pub base: u64,
+    /// `spec_version` of its template. 0 if empty slots never get it.
+    #[prost(uint64, tag = "2")]
+    pub spec_version: u64,
+    /// True if it had worked, or had no tasks to run.
+    #[prost(bool, tag = "3")]
+    pub is_good: bool,
 }
 /// A service that must have stopped writing before another one starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2012,6 +2110,12 @@ pub struct PendingRelease {
     /// Failure of one of those steps. The change fails with it when its own step has ended.
     #[prost(string, tag = "226")]
     pub awaited_failure: ::prost::alloc::string::String,
+    /// The release with the step of each service in `awaits`. 0 if it is unknown.
+    #[prost(uint64, repeated, tag = "1674")]
+    pub awaited_releases: ::prost::alloc::vec::Vec<u64>,
+    /// Its wait for other services.
+    #[prost(message, optional, tag = "1675")]
+    pub dependencies: ::core::option::Option<ReleaseDependencies>,
 }
 /// The last pre-deploy step of a service that has succeeded.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -75,7 +75,7 @@ fn steps(text: &str, stack: &str, cluster: &Cluster) -> Result<Vec<Step>, Vec<St
 
 fn warning(step: &Step) -> Option<String> {
     match step {
-        Step::UpdateService { old, .. } if old.pending.is_some() => Some(format!(
+        Step::UpdateService { old, .. } if old.pending().is_some() => Some(format!(
             "service {} has a release whose pre-deploy step has not succeeded: the file has the running one, and its deploy \
              cancels the other",
             old.spec.annotations.name

@@ -143,9 +143,8 @@ pub(super) fn objects(stack: &StackSpec, cluster: &Cluster, plan: &mut Plan) {
 fn rollback_specs<'a>(service: &'a Service, plan: &Plan) -> [Option<&'a ServiceSpec>; 2] {
     let is_it = |other: &Service| other.spec.annotations.name == service.spec.annotations.name;
     // Managers keep the previous spec as long as the present one has not worked.
-    let is_on_trial = service.is_unproven
-        || service.is_paused()
-        || service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_on_trial =
+        service.is_unproven() || service.is_paused() || service.update_state() == Some(UpdateState::Updating);
     let of_step = plan.steps.iter().find_map(|step| match step {
         Step::RemoveService(old) if is_it(old) => Some([Some(&service.spec), None]),
         Step::UpdateService { old, .. } if is_it(old) => {

@@ -36,11 +36,7 @@ pub fn return_point(stack: &str, cluster: &Cluster, number: u64) -> u64 {
 
 /// Returns the spec of a release that waits for a pre-deploy step, or has failed with it.
 fn pending(service: &Service) -> Option<&ServiceSpec> {
-    service
-        .pending
-        .as_deref()
-        .filter(|pending| pending.run.state != RunState::Cancelled)
-        .map(|pending| &pending.spec)
+    service.pending().filter(|pending| pending.run.state != RunState::Cancelled).map(|pending| &pending.spec)
 }
 
 /// Returns the services that are as a deploy after `good` has requested, whether or not that has taken effect.

@@ -9,6 +9,7 @@ use swarm_stack::plan::{
 use swarm_types::data::{Content, DataKind, DataObject};
 use swarm_types::network::Network;
 use swarm_types::network::endpoint::PublishMode;
+use swarm_types::service::phase::{Event, Proof};
 use swarm_types::service::{Mode, Service};
 use swarm_types::stack::{ReturnPoint, Stack};
 use swarm_types::volume::Volume;
@@ -56,7 +57,8 @@ pub(super) fn deploy(cluster: &mut Cluster, stack: &StackSpec) -> Plan {
                 let same =
                     |service: &&mut Service| service.spec.annotations.name == old.spec.annotations.name;
                 let service = cluster.services.iter_mut().find(same).expect("it is there");
-                service.previous_spec = Some(Box::new(std::mem::replace(&mut service.spec, spec)));
+                service.releases =
+                    swarm_types::testing::releases_after(std::mem::replace(&mut service.spec, spec));
             }
             Step::RetryService { .. } => {}
             Step::RemoveService(old) => {
@@ -435,8 +437,7 @@ fn a_stack_returns_to_what_it_was_before_its_last_deploy() {
     assert_eq!(way(&cluster).unwrap(), "<shop_db -shop_cache");
     let db = cluster.services.iter_mut().find(|service| service.spec.annotations.name == "shop_db").unwrap();
     // Managers do a rollback in the same way.
-    let before = db.previous_spec.take().unwrap();
-    db.previous_spec = Some(Box::new(std::mem::replace(&mut db.spec, *before)));
+    std::mem::swap(&mut db.spec, &mut db.releases.previous.as_mut().unwrap().spec);
     cluster.services.retain(|service| service.spec.annotations.name != "shop_cache");
     assert!(way(&cluster).unwrap_err().contains("nothing to roll back"));
 }
@@ -523,7 +524,7 @@ fn a_prune_keeps_the_last_spec_that_worked_as_long_as_a_later_one_has_not() {
         plan(&file("three"), cluster, true).unwrap().kept.iter().map(Needed::to_string).collect::<Vec<_>>()
     };
     assert_eq!(kept(&cluster), ["config shop_two"]);
-    cluster.services[0].is_unproven = true;
+    cluster.services[0].releases.current.note(Event::Began(Proof::Due));
     assert_eq!(kept(&cluster), ["config shop_one", "config shop_two"]);
 }
 

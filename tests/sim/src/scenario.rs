@@ -316,7 +316,7 @@ fn holds(sim: &Sim, words: &[String]) -> bool {
         }
         [service, "has", n, "running"] => show::running(sim, service).to_string() == *n,
         [service, "update", state] => sim.view().service_by_name(service).is_some_and(|s| {
-            let now = s.update_status.as_ref().map_or(UpdateState::Updating, |u| u.state);
+            let now = s.update_status().map_or(UpdateState::Updating, |u| u.state);
             now.as_str() == *state
         }),
         ["a", "leader"] => sim

@@ -253,6 +253,8 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
             if then.releases.is_empty() {
                 assert_eq!(service.current_release, then.spec_version, "its release is inferred");
                 (service.releases, service.current_release, service.next_release) = (Vec::new(), 0, 0);
+                service.previous_release = None;
+                service.release.take_if(|flags| then.release.is_none() && *flags == v1::Release::default());
             }
             v1::Service { spec_at: if then.spec_at == 0 { 0 } else { service.spec_at }, ..service }
         };

@@ -199,7 +199,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("deploy/multicall", &["node", "ctl"]),
-    ("tests/sim", &["types", "stack", "manager/codec", "manager/core", "manager/raft", "worker/core"]),
+    (
+        "tests/sim",
+        &["types", "proto", "stack", "manager/codec", "manager/core", "manager/raft", "worker/core"],
+    ),
     ("xtask", &[]),
 ];
 

@@ -46,7 +46,7 @@ impl PortSources {
     /// Host-mode ports that the last change has dropped keep theirs: old tasks serve them until they are replaced.
     pub fn of_service(service: &Service) -> Self {
         let Ok(mut all) = Self::from_labels(&service.spec.annotations.labels) else { return Self::default() };
-        let Some(previous) = service.previous_spec.as_deref() else { return all };
+        let Some(previous) = service.previous_spec() else { return all };
         let before = Self::from_labels(&previous.annotations.labels).unwrap_or_default();
         // A port without a number may get any, so the present definition decides.
         let is_declared = |old: &Port| {
@@ -248,7 +248,7 @@ mod tests {
             let old = previous.endpoint.ports[0];
             let service = Service {
                 spec: spec(&[now], &[]),
-                previous_spec: Some(Box::new(previous)),
+                releases: crate::testing::releases_after(previous),
                 ..Service::default()
             };
             let sources = PortSources::of_service(&service);

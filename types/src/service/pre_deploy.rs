@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use crate::id::{ServiceId, TaskId};
+use crate::service::gate::{AwaitedStep, Dependencies};
+use crate::service::phase::Event;
+use crate::service::releases::{Release, ReleaseId};
 use crate::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::time::Timestamp;
 use crate::time::zone::TimeZone;
@@ -152,14 +155,18 @@ pub struct Run {
 /// A change of a service that has not taken effect. The service keeps its spec meanwhile, and if the change fails.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PendingRelease {
-    /// Spec that the service gets.
+    /// Identity of its release. That is the current one if the change only amends it.
+    pub id: ReleaseId,
+    /// See [`Release::deploy`].
+    pub deploy: u64,
+    /// Spec that the service gets. An [unreleased](Service::is_unreleased) one has it already.
     pub spec: ServiceSpec,
-    /// True if the service is new: it has this spec already, but gets no tasks.
-    pub is_first: bool,
+    /// The wait of its step for other services. Without a step, the release waits for them after it has taken effect.
+    pub dependencies: Option<Dependencies>,
     /// False if it only waits for the steps of other services.
     pub has_step: bool,
-    /// Services of the same deploy whose steps must succeed too.
-    pub awaits: Vec<ServiceId>,
+    /// Steps of the same deploy that must succeed too.
+    pub awaits: Vec<AwaitedStep>,
     /// Failure of one of those while its own step ran, with which it ends after that step; empty: none.
     pub awaited_failure: String,
     /// Progress of the release.
@@ -170,6 +177,18 @@ impl PendingRelease {
     /// True if it may still take effect.
     pub fn is_open(&self) -> bool {
         !matches!(self.run.state, RunState::Failed | RunState::Cancelled)
+    }
+
+    /// Returns its release, with the result of its run.
+    pub fn release(&self) -> Release {
+        let dependencies = Some(Dependencies::default());
+        let mut release = Release { dependencies, ..Release::first(self.id, self.deploy) };
+        match self.run.state {
+            RunState::Waiting | RunState::Running | RunState::Succeeded => {}
+            RunState::Failed => release.note(Event::Failed),
+            RunState::Cancelled => release.note(Event::RolledBack),
+        }
+        release
     }
 }
 
@@ -191,33 +210,30 @@ pub struct Migration {
 impl Service {
     /// True while a change waits for a step.
     pub fn has_open_release(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.is_open())
+        self.pending().is_some_and(PendingRelease::is_open)
     }
     /// Returns the spec that the service has once a change that waits for a step has taken effect.
     pub fn newest_spec(&self) -> &ServiceSpec {
-        self.pending
-            .as_deref()
-            .filter(|pending| pending.is_open())
-            .map_or(&self.spec, |pending| &pending.spec)
+        self.pending().filter(|pending| pending.is_open()).map_or(&self.spec, |pending| &pending.spec)
     }
     /// True if the service gets no tasks, because the step of its first release has not succeeded.
     pub fn is_unreleased(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.is_first)
+        self.releases.current.id == ReleaseId::NONE
     }
     /// Returns the run of `on_rollback`, if there is one.
     pub fn undo_run(&self) -> Option<&Run> {
-        self.migration.as_ref()?.undo.as_ref()
+        self.releases.migration.as_ref()?.undo.as_ref()
     }
     /// Returns the state of the data as a clause for users, if a release was rolled back after its step.
     pub fn migration_note(&self) -> Option<String> {
-        let migration = self.migration.as_ref().filter(|migration| migration.is_rolled_back)?;
+        let migration = self.releases.migration.as_ref().filter(|migration| migration.is_rolled_back)?;
         let undo = migration.undo.as_ref().map_or("there is no on_rollback", |run| run.message.as_str());
         Some(format!("the pre-deploy step has migrated the data at {}; {undo}", migration.at))
     }
     /// Returns the status of the last change for Docker's clients: that of a pending release, if there is one.
     pub fn shown_update_status(&self) -> Option<UpdateStatus> {
-        let Some(PendingRelease { run, .. }) = self.pending.as_deref() else {
-            return self.update_status.clone();
+        let Some(PendingRelease { run, .. }) = self.pending() else {
+            return self.update_status();
         };
         let (state, completed_at) = match run.state {
             RunState::Waiting | RunState::Running | RunState::Succeeded => {

@@ -1,4 +1,4 @@
-//! [`ReleaseFlags`]: whether tasks may start with the template of a service, and whether it has worked.
+//! [`Template`]: to which release a task belongs.
 
 use std::sync::Arc;
 
@@ -6,31 +6,6 @@ use crate::data::DataKind;
 use crate::meta::revision;
 use crate::service::{Service, ServiceSpec};
 use crate::task::{Task, TaskSpec};
-use crate::time::Timestamp;
-
-/// State of the release of a service's current template.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ReleaseFlags {
-    /// Time of the change that waits for its dependencies, whose versions of that time it needs; zero: tasks may start.
-    pub held_since: Timestamp,
-    /// [`Service::spec_version`] of the previous template, which empty slots get while this one is held or has failed. 0: they
-    /// do not, because that one has not worked either, or the service was stopped for this release.
-    pub fallback_version: u64,
-    /// Whether the first batch of the update must prove the template.
-    pub trial: Trial,
-}
-
-/// State of the trial of an [unproven](Service::is_unproven) template.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Trial {
-    /// No batch has passed since the template was deployed, or since its update was paused.
-    #[default]
-    Due,
-    /// The first batch has passed.
-    Passed,
-    /// The template needs no trial: it is a restart, or has worked before.
-    Waived,
-}
 
 /// Event for which a trial in progress waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +25,7 @@ pub struct Template<'a> {
     pub spec: &'a Arc<TaskSpec>,
     /// See [`Service::spec_version`].
     pub version: u64,
-    /// See [`Service::release_number`].
+    /// See [`Release::number`](crate::service::releases::Release::number).
     pub release_number: u64,
 }
 
@@ -80,28 +55,17 @@ impl Task {
 impl Service {
     /// Returns the current template.
     pub fn template(&self) -> Template<'_> {
-        Template { spec: &self.spec.task, version: self.spec_version, release_number: self.release_number }
+        Template {
+            spec: &self.spec.task,
+            version: self.spec_version,
+            release_number: self.releases.current.number,
+        }
     }
 
-    /// Returns the template of [`Service::proven_spec`]. Its version is [`ReleaseFlags::fallback_version`].
+    /// Returns the template of [`Service::last_good`].
     pub fn proven_template(&self) -> Option<Template<'_>> {
-        let version = self.release.unwrap_or_default().fallback_version;
-        Some(Template {
-            spec: &self.proven_spec()?.task,
-            version,
-            release_number: self.previous_release_number,
-        })
-    }
-
-    /// Returns [`ReleaseFlags::held_since`] if the release is held.
-    pub fn held_since(&self) -> Option<Timestamp> {
-        self.release.map(|release| release.held_since).filter(|since| !since.is_zero())
-    }
-
-    /// Returns the last spec that worked, as long as the current template has not. That of a job counts once it may start.
-    pub fn proven_spec(&self) -> Option<&ServiceSpec> {
-        let is_open = self.is_unproven || self.release.is_some_and(|release| release.fallback_version != 0);
-        self.rollback_spec().filter(|previous| is_open && previous.task != self.spec.task)
+        let good = self.last_good()?;
+        Some(Template { spec: &good.spec.task, version: good.version, release_number: good.number })
     }
 }
 

@@ -1,253 +1,258 @@
-//! [`Releases`]: the releases of a service, each with an identity and a [`Phase`].
+//! [`Releases`]: what a service runs, what it is about to run, and what it can return to.
 //!
-//! A release begins when a service is to run something else. Scaling, a label and a restart begin none, and a rotation begins one
-//! only if none is in progress. A rollback is a release too, so a result never changes once another release has followed.
+//! A release begins when a service gets another template. Scaling and labels begin none, and a restart or a rotation begins one
+//! only if the current one is good. A rollback is a release too, so a result never changes once another release has followed.
 //!
 //! A command follows its release by its id ([`Service::result_of`]). The state of the service cannot tell it whether a success is
 //! its own.
 
-use std::iter::once;
+use crate::service::gate::Dependencies;
+use crate::service::phase::{Event, Outcome, Proof, Successor};
+use crate::service::pre_deploy::{Migration, PendingRelease};
+use crate::service::status::Update;
+use crate::service::{Service, ServiceSpec};
+use crate::stack::writer::EarlierWriter;
 
-use crate::service::pre_deploy::{PendingRelease, RunState};
-use crate::service::release::Trial;
-use crate::service::{Mode, Service, UpdateState};
-
-/// Number of releases that a service keeps besides its current and its next one.
+/// Number of results that a service keeps.
 const KEPT: usize = 10;
 
 /// Identity of a release among those of its service. Later ones have higher numbers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct ReleaseId(pub u64);
 
 impl ReleaseId {
+    /// Comes before all releases. It is current while the first one waits for its step.
+    pub const NONE: ReleaseId = ReleaseId(0);
     /// The release with which a service is created.
     pub const FIRST: ReleaseId = ReleaseId(1);
 
-    fn following(self) -> ReleaseId {
+    /// Returns the id after this one.
+    #[must_use]
+    pub fn following(self) -> ReleaseId {
         ReleaseId(self.0.saturating_add(1))
     }
 }
 
 /// One attempt to give a service something else to run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     /// Identity of the release.
     pub id: ReleaseId,
     /// Number of the deploy of its stack that has begun it; 0: another command or a rollback has.
     pub deploy: u64,
-    /// Its progress or result.
-    pub phase: Phase,
-}
-
-/// Progress or result of a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Phase {
-    /// It may not start tasks yet.
-    Waiting,
-    /// Its first batch has not passed yet.
-    Trial,
-    /// It starts the other tasks, or they are monitored.
-    Rolling,
-    /// It has worked. What happens to its tasks later does not change that.
-    Good,
-    /// It has no tasks to run.
-    Untried,
-    /// Its update is paused or was rolled back automatically, or a step has failed.
-    Failed,
-    /// This change has replaced it before it had a result.
-    Superseded(Successor),
-    /// A user has rolled it back before it had a result.
-    Undone,
-}
-
-/// The change that has superseded a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Successor {
-    /// Its [number](crate::service::version::ServiceVersion::number) in the history of the service.
-    pub version: u64,
-    /// Number of its deploy; 0: it was another command.
-    pub deploy: u64,
-}
-
-/// Something that happens to a release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Event {
-    /// It must wait for a step or for another service.
-    Held,
-    /// It may start its first batch.
-    TrialBegan,
-    /// It may start all of its tasks.
-    Cleared,
-    /// Its service wants no task.
-    Stopped,
-    /// Its tasks have passed the monitoring period, or have done their work.
-    Proven,
-    /// Its step or its update has failed.
-    Failed,
-    /// This change replaces it.
-    Replaced(Successor),
-    /// A user rolls it back.
-    RolledBack,
-}
-
-impl Phase {
-    /// Returns the phase after an event. These are all transitions of a release.
-    #[must_use]
-    pub fn after(self, event: Event) -> Phase {
-        match (self, event) {
-            (Phase::Good | Phase::Superseded(_) | Phase::Undone, _) => self,
-            // These are results too, but the same release can be resumed or scaled up.
-            (Phase::Failed | Phase::Untried, Event::Replaced(_) | Event::RolledBack) => self,
-            (_, Event::Held) => Phase::Waiting,
-            (_, Event::TrialBegan) => Phase::Trial,
-            (_, Event::Cleared) => Phase::Rolling,
-            (_, Event::Stopped) => Phase::Untried,
-            (_, Event::Proven) => Phase::Good,
-            (_, Event::Failed) => Phase::Failed,
-            (_, Event::Replaced(successor)) => Phase::Superseded(successor),
-            (_, Event::RolledBack) => Phase::Undone,
-        }
-    }
-
-    /// True if the release has no result yet.
-    pub fn is_in_progress(self) -> bool {
-        matches!(self, Phase::Waiting | Phase::Trial | Phase::Rolling)
-    }
+    /// The release that brought what this one runs. That is an earlier one for a rollback, a restart and a rotation.
+    pub base: ReleaseId,
+    /// Identity of the template: the [`Service::spec_version`] at which the service first had it. A rollback returns to an
+    /// earlier number. 0: a manager before 0.6.0 has written the service since it got the template.
+    pub number: u64,
+    /// What its template has shown. Only [`Release::note`] changes it.
+    pub proof: Proof,
+    /// Its result; none while it is in progress. Only [`Release::note`] changes it.
+    pub outcome: Option<Outcome>,
+    /// Its wait for other services; none once it may start.
+    pub dependencies: Option<Dependencies>,
+    /// Services that still write to data which a deploy or rollback has given to this one. Later releases and steps wait for
+    /// them too.
+    pub writers: Vec<EarlierWriter>,
+    /// The replacement of older tasks; none before it begins, and after a later command.
+    pub update: Option<Update>,
+    /// Ports and domains that it has opened to more clients, if it is an automatic rollback.
+    pub opened: Vec<String>,
 }
 
 impl Release {
-    /// Returns a release that has just been requested.
-    pub fn new(id: ReleaseId, deploy: u64) -> Release {
-        Release { id, deploy, phase: Phase::Waiting }
-    }
-
-    /// Moves the release to the phase after an event.
-    pub fn note(&mut self, event: Event) {
-        self.phase = self.phase.after(event);
+    /// Returns a release that follows no other.
+    pub fn first(id: ReleaseId, deploy: u64) -> Release {
+        Release {
+            id,
+            deploy,
+            base: id,
+            number: 0,
+            proof: Proof::Waived,
+            outcome: None,
+            dependencies: None,
+            writers: Vec::new(),
+            update: None,
+            opened: Vec::new(),
+        }
     }
 }
 
-/// The last releases of a service.
+/// A release as it was before the last change. Until a later one has worked, it is the last one that has.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Previous {
+    /// Its spec, with the scale and the restrictions that were set while its successor was on trial.
+    pub spec: ServiceSpec,
+    /// See [`Release::base`].
+    pub base: ReleaseId,
+    /// See [`Release::number`].
+    pub number: u64,
+    /// [`Service::spec_version`] of its template, which empty slots get while its successor is held or has failed. 0: they do
+    /// not, because the service was stopped for that successor, or a user has rolled this release back.
+    pub version: u64,
+    /// Whether a rollback may return to it.
+    pub standing: Standing,
+}
+
+/// What is known about a previous release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Standing {
+    /// It has worked, or had no tasks to run.
+    #[default]
+    Good,
+    /// It has not worked, and no release before it has. Only Docker's rollback returns to it.
+    Unproven,
+    /// A user has taken it back before it had worked. No rollback returns to it.
+    TakenBack,
+}
+
+/// The result of a release that is no longer the current or the next one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ended {
+    /// Identity of the release.
+    pub id: ReleaseId,
+    /// See [`Release::deploy`].
+    pub deploy: u64,
+    /// Its result.
+    pub outcome: Outcome,
+}
+
+/// The releases of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Releases {
     /// Release of [`Service::spec`].
     pub current: Release,
-    /// Release of [`Service::pending`]. None for a service's first release, and for a change that only amends the current one.
-    pub next: Option<Release>,
-    /// Earlier releases, in the order in which they have ended.
-    pub ended: Vec<Release>,
+    /// Change that waits for a pre-deploy step, or has failed with it.
+    pub next: Option<Box<PendingRelease>>,
+    /// What a rollback returns to. None after an automatic one.
+    pub previous: Option<Box<Previous>>,
+    /// Last release whose pre-deploy step has succeeded.
+    pub migration: Option<Box<Migration>>,
+    /// Results of earlier releases, in the order in which they have ended.
+    pub ended: Vec<Ended>,
 }
 
 impl Default for Releases {
     fn default() -> Releases {
-        Releases::first(Release { id: ReleaseId::FIRST, deploy: 0, phase: Phase::Good })
+        let mut current = Release::first(ReleaseId::FIRST, 0);
+        current.note(Event::Proven);
+        Releases::of(current)
     }
 }
 
 impl Releases {
     /// Returns the releases of a service that has had no other.
-    pub fn first(current: Release) -> Releases {
-        Releases { current, next: None, ended: Vec::new() }
+    pub fn of(current: Release) -> Releases {
+        Releases { current, next: None, previous: None, migration: None, ended: Vec::new() }
     }
 
-    /// Returns the releases of a service that a manager of 0.6.0 has written. One at rest counts as good.
-    pub fn inferred(service: &Service) -> Releases {
-        let mut current = Release::new(ReleaseId(service.spec_version), service.spec.revision());
-        current.note(service.state_of_current());
-        let state = service.update_status.as_ref().map(|status| status.state);
-        let is_changing = matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted));
-        if current.phase == Phase::Rolling && !service.is_unproven && !is_changing {
-            current.note(Event::Proven);
-        }
-        let next = service.deferred().map(|pending| {
-            let mut next = Release::new(current.id.following(), pending.spec.revision());
-            next.note(pending.state());
-            next
-        });
-        Releases { next, ..Releases::first(current) }
-    }
-
-    /// Returns all of them.
-    pub fn all(&self) -> impl Iterator<Item = &Release> {
-        self.ended.iter().chain(once(&self.current)).chain(&self.next)
-    }
-
-    /// Returns the release that a user has requested last, unless that has ended.
-    pub fn newest(&self) -> &Release {
-        self.next.as_ref().unwrap_or(&self.current)
-    }
-
-    /// Returns the release that a command follows after its change; none if the newest one has a result.
+    /// Returns the release that a command follows after its change; none if the last one that was requested has a result.
     pub fn in_progress(&self) -> Option<ReleaseId> {
-        Some(self.newest()).filter(|release| release.phase.is_in_progress()).map(|release| release.id)
+        let current = &self.current;
+        match self.next.as_ref().map(|next| (next.id, next.release().outcome)) {
+            Some((id, None)) => Some(id),
+            Some((_, Some(Outcome::Failed))) => None,
+            Some(_) | None => {
+                (current.outcome.is_none() && current.id != ReleaseId::NONE).then_some(current.id)
+            }
+        }
     }
 
     /// Returns the id for another release.
     pub fn unused_id(&self) -> ReleaseId {
-        self.all().map(|release| release.id).fold(self.current.id, Ord::max).following()
+        let others = self.ended.iter().map(|ended| ended.id).chain(self.next.iter().map(|next| next.id));
+        others.fold(self.current.id, Ord::max).following()
     }
 
-    /// Adds a release that is no longer the current or the next one.
+    /// Keeps the result of a release that this event ends, or that has ended before.
     pub fn end(&mut self, mut release: Release, event: Event) {
         release.note(event);
-        self.ended.push(release);
+        let Release { id, deploy, outcome, .. } = release;
+        self.ended.extend(outcome.map(|outcome| Ended { id, deploy, outcome }));
         self.ended.drain(..self.ended.len().saturating_sub(KEPT));
     }
-}
 
-impl PendingRelease {
-    /// Returns the state of its run as an event of its release.
-    pub fn state(&self) -> Event {
-        match self.run.state {
-            RunState::Waiting | RunState::Running | RunState::Succeeded => Event::Held,
-            RunState::Failed => Event::Failed,
-            RunState::Cancelled => Event::RolledBack,
+    /// Removes the next release, which has not taken effect.
+    pub fn drop_next(&mut self, event: Event) {
+        if let Some(next) = self.next.take().filter(|next| next.id != self.current.id) {
+            self.end(next.release(), event);
         }
     }
 }
 
 impl Service {
-    /// Returns the change that is to follow the current release, also if it has failed.
-    pub fn deferred(&self) -> Option<&PendingRelease> {
-        self.pending
-            .as_deref()
-            .filter(|pending| !pending.is_first && pending.run.state != RunState::Cancelled)
-    }
-
-    /// Returns what the flags and the status of the service say about its current release.
-    pub fn state_of_current(&self) -> Event {
-        let is_stopped = matches!(
-            self.spec.mode,
-            Mode::Replicated { replicas: 0 } | Mode::ReplicatedJob { completions: 0, .. }
-        );
-        let is_due = self.is_unproven && self.release.unwrap_or_default().trial == Trial::Due;
-        match self.pending.as_deref() {
-            Some(pending) if pending.is_first => pending.state(),
-            _ if self.is_paused() => Event::Failed,
-            _ if is_stopped || self.is_scheduled() => Event::Stopped,
-            _ if self.held_since().is_some() => Event::Held,
-            _ if is_due => Event::TrialBegan,
-            _ => Event::Cleared,
-        }
-    }
-
     /// Returns the result of a release if another change has followed it. None: the
     /// [result of the service's last change](crate::service::rollout::Rollout) is that of the release.
-    pub fn result_of(&self, id: ReleaseId) -> Option<Phase> {
-        let releases = &self.releases;
-        let Some(release) = releases.all().find(|release| release.id == id) else {
+    pub fn result_of(&self, id: ReleaseId) -> Option<Outcome> {
+        let Releases { current, ended, .. } = &self.releases;
+        let next = self.pending().filter(|next| next.id != current.id).map(PendingRelease::release);
+        let is_cancelled = |next: &Release| next.outcome == Some(Outcome::Undone);
+        if let Some(next) = next.as_ref().filter(|next| next.id == id) {
+            return next.outcome.filter(|_| is_cancelled(next));
+        }
+        let is_last = next.as_ref().is_none_or(is_cancelled);
+        if id == current.id {
+            return current.outcome.filter(|_| !is_last);
+        }
+        let Some(found) = ended.iter().find(|ended| ended.id == id) else {
             // Otherwise a leader of 0.6.0 has dropped the releases.
-            let is_forgotten = releases.ended.len() == KEPT && id < releases.current.id;
-            return is_forgotten.then_some(Phase::Superseded(Successor::default()));
+            let is_forgotten = ended.len() == KEPT && id < current.id;
+            return is_forgotten.then_some(Outcome::Superseded(Successor::default()));
         };
         // The command reports the failure when the service runs again.
-        let is_rolled_back = self.is_rolled_back_automatically() && releases.ended.last() == Some(release);
-        match release.phase {
-            Phase::Superseded(_) | Phase::Undone => Some(release.phase),
-            Phase::Waiting | Phase::Trial | Phase::Rolling => None,
-            Phase::Good | Phase::Untried | Phase::Failed if release == releases.newest() => None,
-            Phase::Failed if is_rolled_back && releases.next.is_none() => None,
-            Phase::Good | Phase::Untried | Phase::Failed => Some(release.phase),
-        }
+        let is_rolled_back = is_last && self.is_rolled_back_automatically() && ended.last() == Some(found);
+        Some(found.outcome).filter(|_| !is_rolled_back)
+    }
+
+    /// Returns the change that waits for a pre-deploy step, or has failed with it.
+    pub fn pending(&self) -> Option<&PendingRelease> {
+        self.releases.next.as_deref()
+    }
+
+    /// Returns Docker's `PreviousSpec`: the spec before the last change, or the last one that worked.
+    pub fn previous_spec(&self) -> Option<&ServiceSpec> {
+        self.releases.previous.as_ref().map(|previous| &previous.spec)
+    }
+
+    /// Returns the spec to which Docker's rollback returns.
+    pub fn rollback_spec(&self) -> Option<&ServiceSpec> {
+        let previous = self.releases.previous.as_ref()?;
+        (previous.standing != Standing::TakenBack).then_some(&previous.spec)
+    }
+
+    /// True while the current release waits for its dependencies.
+    pub fn is_held(&self) -> bool {
+        self.releases.current.dependencies.is_some()
+    }
+
+    /// True until a release has worked that replaces something: another template, or an earlier deploy of its stack. A job
+    /// replaces nothing.
+    pub fn is_unproven(&self) -> bool {
+        let has_predecessor = || {
+            self.is_paused()
+                || self.previous_spec().is_some_and(|previous| previous.task != self.spec.task)
+                || self.spec.revision() > 1
+        };
+        self.releases.current.proof != Proof::Worked
+            && !self.spec.mode.is_job()
+            && !self.is_scheduled()
+            && has_predecessor()
+    }
+
+    /// Returns the release that the current one is replacing, until that has worked. That of a job has once it may start.
+    pub fn predecessor(&self) -> Option<&Previous> {
+        let is_open = self.is_unproven() || self.is_held() && self.releases.current.proof != Proof::Worked;
+        let previous = self.releases.previous.as_deref().filter(|_| is_open)?;
+        (previous.standing != Standing::TakenBack && previous.spec.task != self.spec.task).then_some(previous)
+    }
+
+    /// Returns the last good release, as long as the current one has not worked. A job's run continues even if it is not good.
+    pub fn last_good(&self) -> Option<&Previous> {
+        self.predecessor().filter(|previous| previous.standing == Standing::Good || self.spec.mode.is_job())
+    }
+
+    /// Returns the spec of [`Service::last_good`].
+    pub fn proven_spec(&self) -> Option<&ServiceSpec> {
+        self.last_good().map(|previous| &previous.spec)
     }
 }

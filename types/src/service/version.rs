@@ -44,7 +44,7 @@ impl Service {
     pub fn is_newer_than(&self, deploy: u64) -> bool {
         match self.versions.first() {
             Some(first) => first.number == 1 && !first.at.is_zero() && first.spec.revision() > deploy,
-            None => self.previous_spec.is_none() && !self.is_rolled_back_automatically(),
+            None => self.previous_spec().is_none() && !self.is_rolled_back_automatically(),
         }
     }
 }

@@ -6,9 +6,8 @@ use crate::service::Service;
 /// Returns the highest number of a deploy that these services show, even if it was rolled back since.
 pub fn last_deploy<'a>(services: impl Iterator<Item = &'a Service>) -> u64 {
     let of = |service: &Service| {
-        let pending = service.pending.as_ref().map(|pending| &pending.spec);
-        let specs =
-            [Some(&service.spec), service.previous_spec.as_deref(), pending, service.withdrawn_spec()];
+        let pending = service.pending().map(|pending| &pending.spec);
+        let specs = [Some(&service.spec), service.previous_spec(), pending, service.withdrawn_spec()];
         specs.into_iter().flatten().map(|spec| spec.revision()).fold(service.last_deploy, u64::max)
     };
     services.map(of).max().unwrap_or_default()

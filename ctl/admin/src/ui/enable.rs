@@ -123,7 +123,7 @@ pub(super) async fn run(args: Args, client: &Client) -> Outcome {
     }
     let wait = Wait {
         is_new: kept.is_none(),
-        before: kept.and_then(|service| service.update_status.clone()),
+        before: kept.and_then(|service| service.update_status()),
         ..Wait::default()
     };
     progress::follow(client, SERVICE, &args.wait, wait).await?;

@@ -87,7 +87,7 @@ async fn needed(client: &Client) -> Outcome<Vec<String>> {
     let mut images = Vec::new();
     for service in service::list(client).await? {
         images.push(service.spec.task.container.image.clone());
-        images.extend(service.previous_spec.map(|spec| spec.task.container.image.clone()));
+        images.extend(service.previous_spec().map(|spec| spec.task.container.image.clone()));
     }
     Ok(images)
 }

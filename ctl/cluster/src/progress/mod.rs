@@ -150,7 +150,7 @@ impl Progress {
             Some(Object::Service(service)) => {
                 let service = Service::try_from(service)?;
                 self.latest = self.latest.max(service.meta.updated_at);
-                let status = service.update_status.as_ref();
+                let status = service.update_status();
                 if let Some(status) = status.filter(|s| s.state == UpdateState::RollbackStarted) {
                     self.rollback_reason.clone_from(&status.message);
                 }
@@ -326,8 +326,8 @@ impl Progress {
         if let Some(verdict) = self.of_release(service).or_else(of_service) {
             return verdict;
         }
-        let status = service.update_status.as_ref().filter(|s| Some(*s) != self.wait.before.as_ref());
-        let failure = status.and_then(|s| self.update_failure(service, s));
+        let status = service.update_status().filter(|s| Some(s) != self.wait.before.as_ref());
+        let failure = status.as_ref().and_then(|s| self.update_failure(service, s));
         let (done, total) = self.counts();
         let live = |t: &&Seen| t.wanted && !t.state.is_terminal();
         let extra = self.tasks.values().filter(live).any(|t| !self.is_done(t));

@@ -115,7 +115,7 @@ impl Progress {
     /// result counts.
     fn is_decided_by_managers(&self) -> bool {
         let Some(service) = &self.service else { return false };
-        let status = service.update_status.as_ref().filter(|s| Some(*s) != self.wait.before.as_ref());
+        let status = service.update_status().filter(|s| Some(s) != self.wait.before.as_ref());
         let policy = match status.map(|status| status.state) {
             Some(UpdateState::Updating) => &service.spec.update,
             Some(UpdateState::RollbackStarted) => service.spec.rollback_policy(),
@@ -126,7 +126,7 @@ impl Progress {
 
     /// True for an old task of a global service that still runs although the update is over.
     fn is_passed_over(&self, task: &Seen) -> bool {
-        let state = self.service.as_ref().and_then(|s| s.update_status.as_ref()).map(|u| u.state);
+        let state = self.service.as_ref().and_then(|s| s.update_status()).map(|u| u.state);
         let over = !matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted));
         over && task.slot.0 == 0 && task.wanted && task.state == TaskState::Running && !self.is_current(task)
     }

@@ -12,7 +12,7 @@ impl Progress {
     pub(super) fn step_message(&self) -> Option<&str> {
         let service = self.service.as_ref()?;
         let undo = service.undo_run().filter(|run| run.state == RunState::Running);
-        let pending = service.pending.as_deref().filter(|pending| pending.is_open());
+        let pending = service.pending().filter(|pending| pending.is_open());
         undo.or(pending.map(|pending| &pending.run)).map(|run| run.message.as_str())
     }
 
@@ -23,7 +23,7 @@ impl Progress {
 
     /// Returns the verdict if the managers report that a step has ended the change.
     pub(super) fn of_step(&self, service: &Service, failure: &RolloutFailure) -> Verdict {
-        let pending = service.pending.as_deref();
+        let pending = service.pending();
         let is_cancelled = pending.is_some_and(|pending| pending.run.state == RunState::Cancelled);
         let is_undo_failed = service.undo_run().is_some_and(|run| run.state == RunState::Failed);
         if is_cancelled && self.wait.rollback && !is_undo_failed {
@@ -31,7 +31,7 @@ impl Progress {
         }
         let name = &service.spec.annotations.name;
         let message = match pending {
-            Some(pending) if pending.is_first => format!("{name} has no tasks: {}", failure.message),
+            Some(_) if service.is_unreleased() => format!("{name} has no tasks: {}", failure.message),
             Some(_) => format!("{name} keeps running unchanged: {}", failure.message),
             None => format!("{name}: {}", failure.message),
         };

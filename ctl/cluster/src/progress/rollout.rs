@@ -1,8 +1,8 @@
 //! Takes the result of a change from the managers.
 
 use swarm_ctl_base::output::human;
-use swarm_types::service::release::{Trial, TrialPhase};
-use swarm_types::service::releases::Phase;
+use swarm_types::service::phase::{Outcome, Proof};
+use swarm_types::service::release::TrialPhase;
 use swarm_types::service::rollout::{Cause, Rollout};
 use swarm_types::service::{Service, UpdateState};
 
@@ -36,11 +36,11 @@ impl Progress {
     /// Returns the state of the first batch's trial as text, if the update has one.
     pub(super) fn trial_text(&self) -> Option<String> {
         let service = self.service.as_ref()?;
-        let state = service.update_status.as_ref().map(|status| status.state);
+        let state = service.update_state();
         if state != Some(UpdateState::Updating) {
             return None;
         }
-        if service.release?.trial == Trial::Passed {
+        if service.releases.current.proof == Proof::Passed {
             return Some("trial passed".into());
         }
         let period = human::go_duration(self.monitor());
@@ -65,11 +65,10 @@ impl Progress {
     /// Returns the result of the command's release if another change has followed it.
     pub(super) fn of_release(&self, service: &Service) -> Option<Verdict> {
         let what = match service.result_of(self.wait.release?)? {
-            Phase::Waiting | Phase::Trial | Phase::Rolling => return None,
-            Phase::Good | Phase::Untried => return Some(Verdict::Converged),
-            Phase::Failed => What::FailedEarlier,
-            Phase::Superseded(successor) => What::Superseded(successor),
-            Phase::Undone => What::Undone,
+            Outcome::Good | Outcome::Untried => return Some(Verdict::Converged),
+            Outcome::Failed => What::FailedEarlier,
+            Outcome::Superseded(successor) => What::Superseded(successor),
+            Outcome::Undone => What::Undone,
         };
         Some(self.failed(what, None))
     }
@@ -86,7 +85,7 @@ impl Progress {
             Cause::PreDeploy => return self.of_step(service, failure),
             Cause::Dependency => What::Dependency { message: failure.message.clone() },
             Cause::Paused => {
-                let state = service.update_status.as_ref().map(|status| status.state);
+                let state = service.update_state();
                 let is_rollback =
                     matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused));
                 let word = if is_rollback { "rollback" } else { "update" };

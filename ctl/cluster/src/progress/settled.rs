@@ -31,9 +31,8 @@ pub(crate) async fn settled(client: &Client, services: &[&Service]) -> BTreeSet<
 }
 
 pub(super) fn is_settled(service: &Service, tasks: Vec<v1::Task>, now: Timestamp) -> bool {
-    let is_updated =
-        service.update_status.as_ref().is_none_or(|status| status.state == UpdateState::Completed);
-    let is_released = service.pending.as_ref().is_none_or(|pending| !pending.is_open());
+    let is_updated = service.update_status().is_none_or(|status| status.state == UpdateState::Completed);
+    let is_released = service.pending().is_none_or(|pending| !pending.is_open());
     let progress = Progress {
         service: Some(service.clone()),
         tasks: tasks.into_iter().map(|task| (task.id.clone(), task.into())).collect(),

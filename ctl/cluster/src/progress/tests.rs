@@ -1,5 +1,5 @@
-use swarm_types::service::release::{ReleaseFlags, Trial};
-use swarm_types::service::releases::{Phase, Release, ReleaseId, Successor};
+use swarm_types::service::phase::{self, Outcome, Proof, Successor};
+use swarm_types::service::releases::{Ended, ReleaseId};
 use swarm_types::service::{ServiceSpec, UpdateStatus};
 use swarm_types::task::policy::{FailureAction, RestartPolicy};
 use swarm_types::task::reason::TaskReason;
@@ -99,7 +99,7 @@ fn a_service_that_is_left_as_it_is_fails_while_its_tasks_do() {
     let paused = UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() };
     let now = Timestamp(1_000_000);
     for (status, ended) in [(Some(paused), 0), (None, 3)] {
-        s.update_status = status;
+        s.releases.current.set_status(status);
         let mut p = started(&s, Wait::unchanged(&s, now));
         for id in ["a", "b", "c"].into_iter().take(ended) {
             assert_eq!(p.verdict(), Verdict::Waiting);
@@ -131,7 +131,9 @@ fn an_update_ends_as_the_managers_decide() {
     for action in [FailureAction::Pause, FailureAction::Rollback, FailureAction::Continue] {
         let spec = testing::service("web").with(|s, _| s.update.failure_action = action).build();
         let mut s = service(&spec);
-        s.update_status = Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() });
+        s.releases
+            .current
+            .set_status(Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() }));
         let mut p = started(&s, Wait::default());
         for err in ["", "not reached (try 1 of 4)", "not reached (try 2 of 4)", "not reached (try 3 of 4)"] {
             p.take(updated(Object::Task(task(&s, "a", 1, TaskState::Preparing, err)))).unwrap();
@@ -179,8 +181,8 @@ fn a_paused_update_fails_unless_it_is_an_older_one() {
         message: "update paused due to failure or early termination of task x".into(),
         ..UpdateStatus::default()
     };
-    s.update_status = Some(status.clone());
-    s.previous_spec = Some(Box::new(s.spec.clone()));
+    s.releases.current.set_status(Some(status.clone()));
+    s.releases.previous = testing::releases_after(s.spec.clone()).previous;
     let mut p = started(&s, Wait::default());
     let undo = "Undo: swarmctl service rollback web";
     let unknown = "update paused: failure or early termination of task x";
@@ -209,7 +211,7 @@ fn a_rollback_under_way_is_no_success() {
             ..UpdateStatus::default()
         })
     };
-    s.update_status = status(UpdateState::RollbackStarted);
+    s.releases.current.set_status(status(UpdateState::RollbackStarted));
     let running = |s: &Service, wait| {
         let mut p = started(s, wait);
         p.take(updated(Object::Task(task(s, "x", 1, TaskState::Failed, "task: non-zero exit (3)")))).unwrap();
@@ -220,8 +222,9 @@ fn a_rollback_under_way_is_no_success() {
     assert_eq!(running(&s, Wait { rollback: true, ..Wait::default() }), Verdict::Converged);
     let mut p = started(&s, Wait::default());
     p.take(updated(Object::Task(task(&s, "x", 1, TaskState::Failed, "task: non-zero exit (3)")))).unwrap();
-    s.update_status =
-        status(UpdateState::RollbackCompleted).map(|s| UpdateStatus { message: "completed".into(), ..s });
+    s.releases.current.set_status(
+        status(UpdateState::RollbackCompleted).map(|s| UpdateStatus { message: "completed".into(), ..s }),
+    );
     p.take(updated(Object::Service((&s).into()))).unwrap();
     let why = "the update of web failed (web.1, code 3); rolled back";
     assert_eq!(failure(p.verdict()), why);
@@ -240,7 +243,9 @@ fn the_old_task_of_a_paused_node_is_not_waited_for() {
         p.verdict()
     };
     assert!(matches!(verdict(&s), Verdict::Stuck(why) if why.ends_with("its node is paused")));
-    s.update_status = Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() });
+    s.releases
+        .current
+        .set_status(Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() }));
     assert_eq!(verdict(&s), Verdict::Waiting);
 }
 
@@ -357,15 +362,19 @@ fn only_a_service_that_has_run_completely_for_a_while_needs_no_watch() {
     assert!(is_settled(&s, TaskState::Running, 6000));
     assert!(!is_settled(&s, TaskState::Running, 5999));
     assert!(!is_settled(&s, TaskState::Starting, 6000) && !is_settled(&s, TaskState::Failed, 6000));
-    s.update_status = Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() });
+    s.releases
+        .current
+        .set_status(Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() }));
     assert!(!is_settled(&s, TaskState::Running, 6000));
 }
 
 #[test]
 fn the_trial_and_its_end_are_named() {
     let mut s = service(&testing::service("web").replicas(3).build());
-    s.update_status = Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() });
-    s.release = Some(ReleaseFlags::default());
+    s.releases
+        .current
+        .set_status(Some(UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() }));
+    s.releases.current.note(phase::Event::Began(Proof::Due));
     let mut p = started(&s, Wait::default());
     let mut text_of = |phase| {
         let rollout = v1::Rollout::default().with_trial(phase);
@@ -375,7 +384,7 @@ fn the_trial_and_its_end_are_named() {
     assert_eq!(text_of(None), None);
     assert_eq!(text_of(Some(TrialPhase::Confirming)).unwrap(), "trial ends 5s after the next health check");
     assert_eq!(text_of(Some(TrialPhase::Monitoring)).unwrap(), "trial ends after 5s");
-    s.release = Some(ReleaseFlags { trial: Trial::Passed, ..ReleaseFlags::default() });
+    s.releases.current.note(phase::Event::TrialPassed);
     p.take(updated(Object::Service((&s).into()))).unwrap();
     assert_eq!(p.trial_text().unwrap(), "trial passed");
 }
@@ -394,18 +403,18 @@ fn a_task_on_trial_is_not_shown_as_the_last_to_be_watched() {
 
 #[test]
 fn the_success_of_a_later_change_is_not_that_of_the_command() {
-    let verdict = |phase| {
+    let verdict = |outcome| {
         let mut s = service(&testing::service("web").build());
-        s.releases.ended.push(Release { id: ReleaseId(2), deploy: 2, phase });
+        s.releases.ended.push(Ended { id: ReleaseId(2), deploy: 2, outcome });
         s.releases.current.id = ReleaseId(3);
         let mut p = started(&s, Wait { release: Some(ReleaseId(2)), ..Wait::default() });
         p.take_rollout(Some(Rollout::Succeeded));
         failure(p.verdict()).replace(". More: swarmctl service history web", "")
     };
-    let by = |version, deploy| verdict(Phase::Superseded(Successor { version, deploy }));
+    let by = |version, deploy| verdict(Outcome::Superseded(Successor { version, deploy }));
     assert_eq!(by(5, 3), "web: deploy 3 (version 5) superseded this release before it had succeeded");
     assert_eq!(by(5, 0), "web: an update (version 5) superseded this release before it had succeeded");
-    assert_eq!(verdict(Phase::Undone), "web: a rollback undid this release before it had succeeded");
-    assert_eq!(verdict(Phase::Failed), "web: this release failed, and another change has followed it");
-    assert_eq!(verdict(Phase::Good), "Converged");
+    assert_eq!(verdict(Outcome::Undone), "web: a rollback undid this release before it had succeeded");
+    assert_eq!(verdict(Outcome::Failed), "web: this release failed, and another change has followed it");
+    assert_eq!(verdict(Outcome::Good), "Converged");
 }

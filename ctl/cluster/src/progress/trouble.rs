@@ -2,7 +2,7 @@
 
 use swarm_ctl_base::output;
 use swarm_types::image::name::without_digest;
-use swarm_types::service::releases::Successor;
+use swarm_types::service::phase::Successor;
 use swarm_types::task::state::TaskState;
 
 /// Maximum number of characters of a log line.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_types::service::releases::ReleaseId;
-use swarm_types::service::{Service, UpdateState, UpdateStatus};
+use swarm_types::service::{Service, UpdateStatus};
 use swarm_types::time::Timestamp;
 
 /// The change to wait for.
@@ -35,10 +35,7 @@ impl Wait {
     /// Returns the wait for a service that the command leaves as it is. Only its tasks count, unless some are missing
     /// because its last update is paused.
     pub(crate) fn unchanged(service: &Service, now: Timestamp) -> Wait {
-        let is_paused = |status: &&UpdateStatus| {
-            matches!(status.state, UpdateState::Paused | UpdateState::RollbackPaused)
-        };
-        let before = service.update_status.as_ref().filter(|status| !is_paused(status)).cloned();
+        let before = service.update_status().filter(|_| !service.is_paused());
         Wait { release: service.releases.in_progress(), before, unchanged_at: Some(now), ..Wait::default() }
     }
 }

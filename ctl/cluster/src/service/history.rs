@@ -56,7 +56,7 @@ pub(super) async fn find(client: &Client, reference: &str, number: u64) -> Outco
 /// Returns the version to which a rollback of the service `before` has returned, if it has taken back a release that had not
 /// worked. None also if the history cannot be read: the rollback has begun.
 pub(super) async fn skipped_to(client: &Client, before: &Service, target: &ServiceSpec) -> Option<u64> {
-    if !before.is_unproven {
+    if !before.is_unproven() {
         return None;
     }
     let (_, entries) = list(client, before.id.as_str()).await.ok()?;

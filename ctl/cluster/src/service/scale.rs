@@ -45,7 +45,7 @@ pub(crate) async fn run(args: Args, client: &Client) -> Outcome {
         }
     }
     for before in scaled {
-        let wait = Wait { before: before.update_status.clone(), ..Wait::default() };
+        let wait = Wait { before: before.update_status(), ..Wait::default() };
         several.note(progress::follow(client, before.id.as_str(), &args.wait, wait).await);
     }
     several.finish()

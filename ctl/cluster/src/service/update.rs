@@ -130,11 +130,12 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
     }
     let Changed { before, release } = super::change(client, &args.service, Change::Rollback).await?;
     output::line(&args.service);
-    let cancels = before.pending.as_ref().is_some_and(|p| p.is_first || p.run.state != RunState::Cancelled);
+    let cancels =
+        before.pending().is_some_and(|p| before.is_unreleased() || p.run.state != RunState::Cancelled);
     if cancels && !args.wait.quiet {
         output::note("cancels the release that has not taken effect");
     }
-    if let Some(previous) = before.previous_spec.as_deref().filter(|_| !args.wait.quiet && !cancels) {
+    if let Some(previous) = before.previous_spec().filter(|_| !args.wait.quiet && !cancels) {
         // Lists the differences, because the last change may not be the one that the user wants to undo.
         let networks = match before.spec.task.networks == previous.task.networks {
             true => Vec::new(),
@@ -187,7 +188,7 @@ pub(super) async fn wait(client: &Client, before: &Service, flags: &WaitFlags, w
 }
 
 async fn follow(client: &Client, before: &Service, flags: &WaitFlags, wait: Wait) -> Outcome {
-    let wait = Wait { before: before.update_status.clone(), ..wait };
+    let wait = Wait { before: before.update_status(), ..wait };
     progress::follow(client, before.id.as_str(), flags, wait).await
 }
 

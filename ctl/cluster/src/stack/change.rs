@@ -146,7 +146,7 @@ fn parts(step: &Step) -> (char, String, &[Difference]) {
         Step::RetryService { old, .. } => {
             let what = if old.is_paused() {
                 "resume its paused update"
-            } else if old.held_since().is_some() {
+            } else if old.is_held() {
                 "continue its release when its dependencies are ready"
             } else {
                 "run it again, because it has failed"

@@ -199,7 +199,7 @@ async fn once(args: &Args, prepared: &Prepared, client: &Client) -> Outcome<Begu
         let (spec, wait) = match step {
             Step::CreateService(service) => (&service.spec, Wait::created()),
             Step::UpdateService { old, new, .. } | Step::RetryService { old, new } => {
-                (&new.spec, Wait { before: old.update_status.clone(), ..Wait::default() })
+                (&new.spec, Wait { before: old.update_status(), ..Wait::default() })
             }
             _ => return None,
         };

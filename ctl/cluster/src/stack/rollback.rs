@@ -124,7 +124,7 @@ fn announce(step: &Return<'_>, applied: &[AppliedChange], flags: &WaitFlags) -> 
     }
     let own = applied.iter().find(|one| one.id == service.id.as_str());
     let release = own.and_then(|own| release_id(own.release));
-    let wait = Wait { release, rollback: true, before: service.update_status.clone(), ..Wait::default() };
+    let wait = Wait { release, rollback: true, before: service.update_status(), ..Wait::default() };
     let followed = Followed { id: service.id.to_string(), name, depends_on: Vec::new(), wait };
     (!matches!(step, Return::Remove(_))).then_some(followed)
 }

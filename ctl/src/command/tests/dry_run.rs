@@ -134,7 +134,7 @@ fn web() -> Service {
     Service {
         id: "s1".into(),
         spec: spec("2"),
-        previous_spec: Some(Box::new(spec("1"))),
+        releases: swarm_types::testing::releases_after(spec("1")),
         ..Service::default()
     }
 }

@@ -10,6 +10,8 @@ mod handover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use std::collections::BTreeSet;
+
 use swarm_types::data::{Content, DataKind, DataSpec};
 use swarm_types::id::{IdSource, NetworkId, Seed, ServiceId};
 use swarm_types::meta::Labels;
@@ -22,6 +24,7 @@ use super::{Denied, data, in_sequence, network, resolve, service};
 use crate::allocator::demand;
 use crate::context::Context;
 use crate::service::consequence::with_consequences;
+use crate::service::gate;
 use crate::service::{change, dependency, pre_deploy, rotation};
 use crate::store::Draft;
 use crate::volume;
@@ -112,7 +115,7 @@ fn run_with_handover(
     let start = draft.checkpoint();
     let givers = handover::release(draft, commands);
     let mut result = run_all(draft, commands, ctx);
-    let is_pending = |id| draft.service(id).is_some_and(|service| service.pending.is_some());
+    let is_pending = |id| draft.service(id).is_some_and(|service| service.pending().is_some());
     // A service keeps what it has until its release takes effect.
     if givers.iter().any(is_pending) || !givers.is_empty() && result.is_err() && commands.iter().any(has_step)
     {
@@ -146,6 +149,17 @@ fn run_all(draft: &mut Draft, commands: &[Command], ctx: &mut Context<'_>) -> Re
         return Err(Denied::Precondition(shortages.join("\n")));
     }
     pre_deploy::control::join_deploy(draft, &services)?;
+    // Only now do all dependencies have their releases.
+    let is_changed = |id: &ServiceId| {
+        draft.service(id).map(|new| new.spec_version) != draft.base().service(id).map(|old| old.spec_version)
+    };
+    let changed =
+        BTreeSet::from_iter(commands.iter().filter_map(deployed_service).filter(is_changed).chain(services));
+    for id in changed {
+        let Ok(mut service) = service::get(draft, &id) else { continue };
+        gate::renew(draft, &mut service);
+        draft.put_service(service);
+    }
     Ok(applied)
 }
 
@@ -233,8 +247,8 @@ fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) ->
     service::update(draft, id, current, spec)?;
     let updated = service::get(draft, id)?;
     let mut updated = change::retry(draft, &updated).unwrap_or(updated);
-    if updated.pending.is_none() {
-        change::join_deploy(&mut updated, before, draft.now());
+    if updated.pending().is_none() {
+        change::join_deploy(draft, &mut updated, before);
     }
     draft.put_service(updated);
     Ok(())
@@ -250,7 +264,7 @@ fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: Option<u64>) -
     }
     let mut rolled = service::get(draft, id)?;
     if rolled.spec_version != before && dependency::runs_once(draft, &rolled) {
-        change::join_deploy(&mut rolled, before, draft.now());
+        gate::hold(draft, &mut rolled);
         draft.put_service(rolled);
     }
     Ok(())
@@ -405,7 +419,7 @@ mod tests {
         ];
         all(&mut draft, &commands).unwrap();
         let web = draft.service_by_name("web").unwrap().clone();
-        assert_eq!(web.previous_spec.as_deref(), Some(&before.spec));
+        assert_eq!(web.previous_spec(), Some(&before.spec));
         assert_eq!(web.spec_version, before.spec_version + 1);
         let version = draft.data_object(&web.spec.task.container.data[0].id).unwrap().revision;
         assert_eq!((version, web.spec.task.container.image.as_str()), (2, "web:2"));

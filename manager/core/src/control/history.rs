@@ -81,7 +81,7 @@ pub(super) fn restored(view: &View, service: &Service, number: u64) -> Result<Se
         own.filter(|own| is_rotated && !own.is_pinned).for_each(|own| own.id = new.id);
     }
     if *service.spec.task == (TaskSpec { force_update: service.spec.task.force_update, ..task.clone() })
-        && !service.is_unproven
+        && !service.is_unproven()
     {
         spec.task = Arc::clone(&service.spec.task);
     }

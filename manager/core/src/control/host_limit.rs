@@ -78,8 +78,7 @@ fn only_follows_labels(old: &Service, new: &Service) -> bool {
         let domains = spec.domains.iter().filter(|domain| !domain.is_from_label).cloned().collect();
         ServiceSpec { domains, ..spec.clone() }
     };
-    let run =
-        |service: &Service| service.pending.as_ref().map(|pending| (own(&pending.spec), pending.is_open()));
+    let run = |service: &Service| service.pending().map(|pending| (own(&pending.spec), pending.is_open()));
     own(&old.spec) == own(&new.spec) && run(old) == run(new) && old.runs == new.runs
 }
 

@@ -1,15 +1,16 @@
 //! Services: creation, update, rollback, removal.
 //!
 //! Reads:   services.
-//! Writes:  Service: creation, removal, `spec`, `previous_spec`, `spec_version`; resets `update_status`;
+//! Writes:  Service: creation, removal, `spec`, `spec_version`, `releases`;
 //!          Network.released of the virtual addresses of a removed one, Network.leaving; domains of other services that
 //!          depend on its labels.
 //! Never:   creates or stops tasks: the leader's loops do.
 //! Start:   [`create`].
 
 use swarm_types::id::ServiceId;
-use swarm_types::service::pre_deploy::RunState;
-use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
+use swarm_types::service::phase::Event;
+use swarm_types::service::releases::{Release, ReleaseId, Standing};
+use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState};
 use swarm_types::valid;
 
 use super::{Denied, admission, history, in_sequence, stack_limit, user_namespace};
@@ -17,9 +18,10 @@ use crate::allocator::address::Releases;
 use crate::allocator::endpoint;
 use crate::context::Context;
 use crate::domain::former;
-use crate::service::change::Rollback;
+use crate::service::change::{Rollback, Target};
 use crate::service::consequence::with_consequences;
-use crate::service::{change, pre_deploy, release};
+use crate::service::release::Awaits;
+use crate::service::{change, pre_deploy, release, versions};
 use crate::store::Draft;
 use crate::volume;
 
@@ -49,19 +51,12 @@ pub(super) fn create_with_prefix(
         volume::control::choose_follow(None, &mut spec);
         admission::admit(draft, &id, &mut spec)?;
         user_namespace::choose(draft, None, &mut spec)?;
-        let pending = pre_deploy::control::first(&spec, draft.now());
-        // Only a later deploy of a stack has an earlier state that depends on the result.
-        let is_unproven = spec.revision() > 1 && !spec.mode.is_job() && spec.schedule.is_none();
-        let mut service = Service {
-            id,
-            spec,
-            spec_version: 1,
-            pending,
-            is_unproven,
-            follows_changes: true,
-            ..Service::default()
-        };
-        release::hold_from(&mut service, draft.now());
+        let mut service = Service { id, spec, spec_version: 1, follows_changes: true, ..Service::default() };
+        service.releases.current = Release::first(ReleaseId::NONE, 0);
+        match service.spec.clone() {
+            spec if spec.pre_deploy.is_some() => release::request(draft, &mut service, spec, Awaits::OwnStep),
+            _ => release::begin_first(draft, &mut service),
+        }
         draft.put_service(service);
         Ok(id)
     })
@@ -95,26 +90,26 @@ pub fn update(draft: &mut Draft, id: &ServiceId, version: u64, mut spec: Service
 
 /// Gives the service an admitted spec, or makes that its pending release.
 fn replace(draft: &mut Draft, mut service: Service, spec: ServiceSpec) -> Result<(), Denied> {
-    let is_first = service.is_unreleased();
     service.follows_changes |= !service.spec.task.is_same_release(&spec.task);
-    if pre_deploy::control::defer(draft, &mut service, &spec, draft.now())? {
+    if pre_deploy::control::defer(draft, &mut service, &spec)? {
         draft.put_service(service);
         return Ok(());
     }
-    let now = draft.now();
-    let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
-    let has_completed =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Completed);
-    let is_outdated = had_failed || has_completed && spec != service.spec;
-    let stays_paused = change::stays_paused(draft, &service, &spec, now);
-    change::replace_spec(draft, &mut service, spec, now);
-    // A rollback would start the spec whose step has failed.
-    if is_first {
-        service.previous_spec = None;
+    if service.is_unreleased() {
+        change::set_spec(&mut service, spec);
+        if service.pending().is_none() {
+            release::begin_first(draft, &mut service);
+        }
+        draft.put_service(service);
+        return Ok(());
     }
+    let has_completed = service.update_state() == Some(UpdateState::Completed);
+    let is_outdated = is_paused_or_rolled_back(&service) || has_completed && spec != service.spec;
+    let stays_paused = change::stays_paused(draft, &service, &spec, draft.now());
+    change::replace_spec(draft, &mut service, spec, None);
     // As in Docker: scripts would take the old status for the result of this change.
     if is_outdated && !stays_paused {
-        service.update_status = None;
+        service.releases.current.set_status(None);
     }
     draft.put_service(service);
     Ok(())
@@ -128,23 +123,24 @@ fn replace(draft: &mut Draft, mut service: Service, spec: ServiceSpec) -> Result
 pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), Denied> {
     let mut service = get(draft, id)?;
     in_sequence(service.meta.version, service.spec_at, version)?;
-    if pre_deploy::control::defer_rollback(&mut service, draft.now()) {
+    if pre_deploy::control::defer_rollback(draft, &mut service) {
         return with_consequences(draft, &[*id], |draft| {
             draft.put_service(service);
             Ok(())
         });
     }
-    let Some(previous) = service.rollback_spec().cloned() else {
-        let name = &service.spec.annotations.name;
-        return Err(Denied::Precondition(match service.is_previous_unproven {
-            false => format!("service {name} does not have a previous spec"),
-            true => format!(
+    let name = &service.spec.annotations.name;
+    let target = match service.releases.previous.as_deref() {
+        None => return Err(Denied::Precondition(format!("service {name} does not have a previous spec"))),
+        Some(previous) if previous.standing == Standing::TakenBack => {
+            return Err(Denied::Precondition(format!(
                 "service {name} already has the last spec that worked: to deploy another one, find it with `swarmctl service \
                  history {name}`, and pass its version to `--to`"
-            ),
-        }));
+            )));
+        }
+        Some(previous) => Target { spec: previous.spec.clone(), standing: previous.standing },
     };
-    begin_rollback(draft, service, previous, Rollback::Requested)
+    begin_rollback(draft, service, target, Rollback::Requested)
 }
 
 /// Does the same as [`rollback`] with a [version](history::restored) of the service, and drops a pending release.
@@ -154,14 +150,16 @@ pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Res
     if service.is_unreleased() {
         return rollback(draft, id, service.meta.version);
     }
-    pre_deploy::control::abandon(&mut service, RunState::Cancelled, String::new(), draft.now());
-    service.pending = None;
+    let is_good = versions::list(draft, &service).iter().any(|one| one.number == number && !one.is_unproven);
+    let standing = if is_good { Standing::Good } else { Standing::Unproven };
+    pre_deploy::control::undo_step(&mut service, draft.now());
+    service.releases.drop_next(Event::RolledBack);
     // `on_rollback` is due if the release is undone, whichever restarts and rotations have followed it.
-    if let Some(migration) = service.migration.as_deref_mut().filter(|one| !one.is_rolled_back) {
+    if let Some(migration) = service.releases.migration.as_deref_mut().filter(|one| !one.is_rolled_back) {
         let is_of = |spec: &ServiceSpec| migration.spec.task.is_same_release(&spec.task);
         migration.spec_version = if is_of(&service.spec) && !is_of(&spec) { service.spec_version } else { 0 };
     }
-    begin_rollback(draft, service, spec, Rollback::Requested)
+    begin_rollback(draft, service, Target { spec, standing }, Rollback::Requested)
 }
 
 /// Gives a service an earlier spec.
@@ -171,17 +169,17 @@ pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Res
 pub(crate) fn begin_rollback(
     draft: &mut Draft,
     service: Service,
-    mut earlier: ServiceSpec,
+    mut target: Target,
     rollback: Rollback<'_>,
 ) -> Result<(), Denied> {
     let is_automatic = rollback != Rollback::Requested;
     with_consequences(draft, &[service.id], |draft| {
-        admission::admit(draft, &service.id, &mut earlier)?;
+        admission::admit(draft, &service.id, &mut target.spec)?;
         if is_automatic {
-            stack_limit::check_rollback(draft, &service, &earlier)?;
+            stack_limit::check_rollback(draft, &service, &target.spec)?;
         }
         let mut rolled = service.clone();
-        change::roll_back(draft, &mut rolled, earlier, rollback, draft.now());
+        change::roll_back(draft, &mut rolled, target, rollback);
         draft.put_service(rolled);
         // A user's rollback of a stack has a command for the service that gave the domain.
         if is_automatic {
@@ -226,9 +224,8 @@ fn same_kind(a: Mode, b: Mode) -> bool {
     a.as_str() == b.as_str()
 }
 
-pub(crate) fn is_paused_or_rolled_back(status: Option<&UpdateStatus>) -> bool {
-    let state = status.map(|status| status.state);
-    matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused | UpdateState::RollbackCompleted))
+pub(crate) fn is_paused_or_rolled_back(service: &Service) -> bool {
+    service.is_paused() || service.update_state() == Some(UpdateState::RollbackCompleted)
 }
 
 #[cfg(test)]

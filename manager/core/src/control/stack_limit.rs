@@ -99,7 +99,7 @@ pub fn check(draft: &Draft, rights: &Rights) -> Result<(), String> {
 /// service, and a pending release keeps that result.
 fn copied_credentials(draft: &Draft, rights: &Rights, change: &Change) -> Result<(), String> {
     fn domains(service: &Service) -> impl Iterator<Item = &Domain> {
-        let pending = service.pending.iter().flat_map(|pending| &pending.spec.domains);
+        let pending = service.pending().into_iter().flat_map(|pending| &pending.spec.domains);
         service.spec.domains.iter().chain(pending)
     }
     let Change::PutService(new, _) = change else { return Ok(()) };
@@ -130,14 +130,12 @@ pub fn check_rollback(draft: &Draft, service: &Service, previous: &ServiceSpec) 
     label_domain::follow(&mut after);
     let old = Some(&service.spec);
     // Admission has read its labels again, perhaps with other middlewares.
-    let stored = || old.into_iter().chain(service.previous_spec.as_deref());
+    let stored = || old.into_iter().chain(service.previous_spec());
     let mut added =
         previous.domains.iter().filter(|domain| stored().all(|spec| !spec.domains.contains(domain)));
     // Admission finds a secret or config that was removed by its name, so this is not the template that was authorized.
-    let has_other_data = service
-        .previous_spec
-        .as_deref()
-        .is_some_and(|spec| spec.task.container.data != previous.task.container.data);
+    let has_other_data =
+        service.previous_spec().is_some_and(|spec| spec.task.container.data != previous.task.container.data);
     let taken = domain_rule::name(&after, &rights, old, previous)
         .or_else(|| domain_rule::port(&after, &rights, old, &previous.endpoint.ports))
         .or_else(|| added.find_map(|domain| allow_list::domain(&after, &rights, domain)))
@@ -297,8 +295,8 @@ fn program_of_cluster(spec: &ServiceSpec) -> Option<String> {
 
 /// Checks the changes that a pending release will make: its step and the release itself run without a user.
 fn pending_release(draft: &Draft, rights: &Rights, new: &Service) -> Result<(), String> {
-    let Some(pending) = new.pending.as_deref() else { return Ok(()) };
-    let stored = draft.base().service(&new.id).and_then(|old| old.pending.as_deref());
+    let Some(pending) = new.pending() else { return Ok(()) };
+    let stored = draft.base().service(&new.id).and_then(|old| old.pending());
     // An admin's release may be scaled or cancelled, but not begun again after it has failed.
     if stored.is_some_and(|stored| {
         is_scaled_or_restarted(&stored.spec, &pending.spec) && (stored.is_open() || !pending.is_open())
@@ -306,7 +304,9 @@ fn pending_release(draft: &Draft, rights: &Rights, new: &Service) -> Result<(), 
         return Ok(());
     }
     let mut released = Draft::new(View::clone(draft), draft.now());
-    released.put_service(Service { spec: pending.spec.clone(), pending: None, ..new.clone() });
+    let mut service = Service { spec: pending.spec.clone(), ..new.clone() };
+    service.releases.next = None;
+    released.put_service(service);
     label_domain::follow(&mut released);
     check(&released, rights)
 }

@@ -68,10 +68,7 @@ fn of_new_tasks(view: &View, before: Option<&ServiceSpec>, spec: &ServiceSpec, s
     let was_exempted = before.is_some_and(|before| userns(before) == Userns::Host)
         && service.is_some_and(|service| {
             service.is_stack_scoped
-                || service
-                    .previous_spec
-                    .as_deref()
-                    .is_some_and(|previous| userns(previous) == Userns::Required)
+                || service.previous_spec().is_some_and(|previous| userns(previous) == Userns::Required)
         });
     // A client sends the requirement with a spec that it restores.
     let was_required = sent == Userns::Required

@@ -84,7 +84,7 @@ impl Former {
     /// `resolved`: the domains that nodes get instead of those in the specs.
     pub(crate) fn read(view: &View, resolved: &Domains) -> Former {
         let mut former = Former::default();
-        for service in view.services().filter(|service| service.is_unproven) {
+        for service in view.services().filter(|service| service.is_unproven()) {
             let served = resolved.get(&service.id).unwrap_or(&service.spec.domains);
             // A restriction that cannot be applied has closed a domain.
             if served.len() == service.spec.domains.len() {
@@ -228,7 +228,11 @@ pub(crate) fn give_back(draft: &mut Draft, failed: &Service) {
             .proven_spec()
             .is_some_and(|proven| parts.iter().all(|part| find(&proven.domains, part).is_none()))
         {
-            giver.previous_spec.iter_mut().for_each(|previous| previous.domains.extend_from_slice(&parts));
+            giver
+                .releases
+                .previous
+                .iter_mut()
+                .for_each(|previous| previous.spec.domains.extend_from_slice(&parts));
         }
         giver.spec.domains.extend(parts);
         draft.put_service(giver);

@@ -212,9 +212,9 @@ fn of_update(service: &Service, reason: Reason) -> Option<Step> {
 }
 
 fn of_service(action: Action, service: &Service) -> Step {
-    let pending = service.pending.as_deref().filter(|pending| action == Action::Wait && pending.is_open());
+    let pending = service.pending().filter(|pending| action == Action::Wait && pending.is_open());
     let of_release = pending.map(|pending| pending.run.message.clone());
-    let message = of_release.or_else(|| service.update_status.as_ref().map(|status| status.message.clone()));
+    let message = of_release.or_else(|| service.update_status().map(|status| status.message.clone()));
     Step::new(action, &service.spec.annotations.name, message.unwrap_or_default())
 }
 

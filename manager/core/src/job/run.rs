@@ -120,8 +120,9 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service) -> Option<Tim
     task::create_tasks(plan, ctx, service, &mut runs);
     task::forget(plan, service, &mut runs);
     // No update follows a rollback, so its status would stay open.
-    if service.runs.as_deref() != Some(&runs) || service.update_status.is_some() {
-        let changed = Service { runs: Some(Box::new(runs)), update_status: None, ..service.clone() };
+    if service.runs.as_deref() != Some(&runs) || service.update_state().is_some() {
+        let mut changed = Service { runs: Some(Box::new(runs)), ..service.clone() };
+        changed.releases.current.set_status(None);
         plan.put_service(changed, Reason::RunsChanged);
     }
     next_due.into_iter().chain(next_timeout).chain(next_lost).min()

@@ -179,12 +179,11 @@ fn service_changes(old: &Service, new: &Service) -> Option<BTreeMap<String, Stri
     };
     changes.note("replicas", replicas(old), replicas(new));
     let state = |service: &Service| {
-        service.update_status.as_ref().map(|status| status.state.as_str().to_owned()).unwrap_or_default()
+        service.update_status().map(|status| status.state.as_str().to_owned()).unwrap_or_default()
     };
     changes.note("updatestate", state(old), state(new));
-    let message = |service: &Service| {
-        service.update_status.as_ref().map(|status| status.message.clone()).unwrap_or_default()
-    };
+    let message =
+        |service: &Service| service.update_status().map(|status| status.message.clone()).unwrap_or_default();
     if !changes.0.is_empty() && message(old) != message(new) {
         changes.0.insert("message".into(), message(new));
     }

@@ -101,7 +101,7 @@ pub fn judge(query: &Query<'_>, service: &Service) -> Verdict {
 }
 
 fn is_changing(service: &Service, slots: &[Judged]) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
         || service.has_open_release()
         || slots.iter().any(|slot| slot.is_starting)
@@ -110,15 +110,13 @@ fn is_changing(service: &Service, slots: &[Judged]) -> bool {
 /// Returns the failure of the last change while it needs a user. After an automatic rollback, it does not.
 fn of_change(query: &Query<'_>, service: &Service) -> Option<Problem> {
     let since = service.meta.updated_at;
-    let step =
-        service.pending.as_ref().map(|pending| &pending.run).filter(|run| run.state == RunState::Failed);
+    let step = service.pending().map(|pending| &pending.run).filter(|run| run.state == RunState::Failed);
     if let Some(cause) = pre_deploy::report::failure(service).or_else(|| step.map(|run| run.message.clone()))
     {
         return Some(Problem { cause, since, failed_task: step.map(|run| run.task).unwrap_or_default() });
     }
     let has_no_history = || query.view.tasks_of_service(&service.id).all(|task| task.is_live());
-    let paused =
-        service.update_status.as_ref().filter(|_| service.is_paused() && !service.has_open_release());
+    let paused = service.update_status().filter(|_| service.is_paused() && !service.has_open_release());
     let (cause, failed_task) =
         match rollout::read(query.view, service, Since::change_of(service), query.now).0 {
             Rollout::Failed(failure) if failure.cause == Cause::Paused => (failure.message, failure.task),

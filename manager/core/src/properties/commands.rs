@@ -326,7 +326,7 @@ fn check_derived(world: &Testbed) -> Reached {
         reached.extend(is_guarded.then_some("a domain with a middleware"));
         reached.extend(stored.schedule.filter(|one| one.is_from_labels).map(|_| "a schedule from labels"));
         reached.extend(service.is_rolled_back_automatically().then_some("an automatic rollback"));
-        reached.extend(service.migration.as_ref().map(|_| "a release after a step"));
+        reached.extend(service.releases.migration.as_ref().map(|_| "a release after a step"));
     }
     reached
 }

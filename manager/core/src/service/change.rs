@@ -1,23 +1,25 @@
 //! Change: what each kind of change of a spec means while the service is settled, on trial, or has a pending release.
 //!
 //! Reads:   a service, its tasks.
-//! Writes:  Service.spec, Service.previous_spec, Service.spec_version, Service.release, and whether both specs have worked.
+//! Writes:  Service.spec, Service.spec_version; the current and the previous release.
 //! Never:   admits a spec.
 //! Start:   [`effect`], [`replace_spec`], [`roll_back`].
 
 use std::sync::Arc;
 
-use swarm_types::service::release::{ReleaseFlags, Trial};
+use swarm_types::service::phase::{Event, Outcome, Proof};
+use swarm_types::service::pre_deploy::PendingRelease;
+use swarm_types::service::releases::{Previous, ReleaseId, Standing};
 use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
 use swarm_types::time::Timestamp;
 
 use crate::service::rollout;
 use crate::service::versions;
-use crate::service::{pre_deploy, release};
+use crate::service::{gate, pre_deploy, release};
 use crate::slot::proof::{Monitor, is_broken, proof};
 use crate::slot::state as slot;
-use crate::store::View;
+use crate::store::{Draft, View};
 use crate::task::dirty::is_dirty;
 
 /// Difference between two specs.
@@ -88,68 +90,104 @@ pub(crate) fn effect(phase: Phase, kind: Kind) -> Effect {
     }
 }
 
-/// Gives the service a spec, and keeps the last one that worked as the previous one. A new release is held.
-pub(crate) fn replace_spec(view: &View, service: &mut Service, spec: ServiceSpec, now: Timestamp) {
-    release::adopt(view, service);
-    let was_on_trial = service.proven_spec().is_some();
-    // A user may also go back by sending the previous template.
-    let goes_back = service.proven_spec().is_some_and(|previous| previous.task == spec.task);
-    let phase = if was_on_trial && !goes_back { Phase::OnTrial } else { Phase::Settled };
-    let kind = Kind::of(&service.spec, &spec);
-    let effect = effect(phase, kind);
+/// Gives the service a spec, and keeps the last one that worked as the previous one. `arriving`: the pending release that brings it.
+pub(crate) fn replace_spec(
+    draft: &Draft,
+    service: &mut Service,
+    spec: ServiceSpec,
+    arriving: Option<&PendingRelease>,
+) {
+    // A command may see a success before the leader has recorded it.
+    release::note_proof(draft, service, draft.now());
+    let (kind, is_new) = (Kind::of(&service.spec, &spec), spec.task != service.spec.task);
     // Docker's API changes `sent` with each update.
     let is_repeated = kind == Kind::Repeat && (service.is_repeated || spec.sent != service.spec.sent);
-    let (is_new, version, held_since) =
-        (spec.task != service.spec.task, service.spec_version, service.held_since());
-    // A rollback would start such a template without its dependencies.
-    let has_never_run = is_new
-        && !was_on_trial
-        && held_since.is_some()
-        && service.previous_spec.as_ref().is_none_or(|previous| previous.task == service.spec.task);
-    let trial = is_new.then(|| trial(service, &spec.task));
-    let before = set_spec(service, spec);
-    service.is_repeated = is_repeated;
-    if goes_back {
-        (service.is_unproven, service.release) = (false, Some(ReleaseFlags::default()));
-    } else if let Some(trial) = trial {
-        // A correction by hand still needs the dependencies of its deploy.
-        if held_since.is_none() && !before.task.is_same_release(&service.spec.task) {
-            release::hold_from(service, now);
+    let previous = previous_after(draft, service, &spec);
+    // A user may also go back by sending the last good template.
+    let returns_to = service.last_good().filter(|good| good.spec.task == spec.task).map(|good| good.base);
+    let continues = returns_to.is_none() && release::continues(&service.spec, &spec);
+    let proof = if returns_to.is_some() { Proof::Worked } else { proof_of(service, &spec) };
+    let current = &service.releases.current;
+    let (id, deploy) = match arriving {
+        Some(next) => (next.id, next.deploy),
+        None if !is_new || continues && current.outcome != Some(Outcome::Good) => {
+            (current.id, current.deploy)
         }
-        let was_stopped = before.mode == Mode::Replicated { replicas: 0 };
-        let has_tasks = view.tasks_of_service(&service.id).next().is_some();
-        service.is_unproven = (was_on_trial || was_stopped || has_tasks)
-            && !service.spec.mode.is_job()
-            && !service.is_scheduled();
-        let is_open = service.is_unproven || service.held_since().is_some();
-        let record = service.release.get_or_insert_default();
-        record.trial = trial;
-        if was_stopped || has_never_run || !is_open {
-            record.fallback_version = 0;
-        } else if !was_on_trial {
-            record.fallback_version = version;
-        }
+        None => (service.releases.unused_id(), release::deploy_of(&spec, &service.spec)),
+    };
+    let is_same_release = service.spec.task.is_same_release(&spec.task);
+    // The gates of other services name a pending release by its id.
+    let base = match arriving {
+        Some(_) if !is_same_release => id,
+        Some(_) | None if continues => current.base,
+        // The files of a later deploy replace those that the gates were resolved for.
+        Some(_) | None => returns_to.filter(|_| deploy == 0).unwrap_or(id),
+    };
+    release::begin(service, id, deploy, release::replacement(service, &service.spec, &spec));
+    set_spec(service, spec);
+    (service.releases.previous, service.is_repeated) = (previous.map(Box::new), is_repeated);
+    if !is_new {
+        return;
     }
-    match (effect, &mut service.previous_spec) {
-        (Effect::Replace, previous) => {
-            *previous = (!has_never_run).then(|| Box::new(before));
-            service.is_previous_unproven = was_on_trial;
-        }
-        (Effect::Amend, Some(previous)) => {
-            previous.mode = service.spec.mode;
-            crate::domain::access::keep_restrictions(previous, &before, &service.spec);
-        }
-        (Effect::Keep | Effect::Supersede | Effect::Amend | Effect::Reject, _) => {}
+    service.releases.current.base = base;
+    service.releases.current.note(Event::Began(proof));
+    match service.is_held() {
+        _ if returns_to.is_some() => service.releases.current.dependencies = None,
+        _ if is_same_release => {}
+        true => gate::pass_on(draft, service),
+        false => gate::hold(draft, service),
     }
 }
 
-/// Returns the state of the trial with which a service gets another template.
-fn trial(service: &Service, template: &TaskSpec) -> Trial {
-    if service.spec.task.is_restarted_by(template) {
-        // A restart proves nothing, and does not shorten a trial.
-        return if service.is_unproven { service.release.unwrap_or_default().trial } else { Trial::Waived };
+/// Returns the previous release of a service that gets this spec.
+fn previous_after(view: &View, service: &Service, spec: &ServiceSpec) -> Option<Previous> {
+    let predecessor = kept_predecessor(view, service);
+    let goes_back = predecessor.is_some_and(|previous| previous.spec.task == spec.task);
+    let phase = if predecessor.is_some() && !goes_back { Phase::OnTrial } else { Phase::Settled };
+    let is_new = spec.task != service.spec.task;
+    let has_never_run = service.is_held() && service.releases.current.proof != Proof::Worked;
+    let stored = service.releases.previous.as_deref().cloned();
+    let mut previous = match effect(phase, Kind::of(&service.spec, spec)) {
+        Effect::Replace if goes_back => taken_back(view, service),
+        // A rollback would start it without its dependencies.
+        Effect::Replace if is_new && has_never_run => return None,
+        Effect::Replace => release::as_previous(view, service),
+        Effect::Amend => {
+            let mut previous = stored?;
+            previous.spec.mode = spec.mode;
+            crate::domain::access::keep_restrictions(&mut previous.spec, &service.spec, spec);
+            previous
+        }
+        Effect::Keep | Effect::Supersede | Effect::Reject => stored?,
+    };
+    if is_new && service.spec.mode == (Mode::Replicated { replicas: 0 }) {
+        previous.version = 0;
     }
-    if versions::has_worked(service, template) { Trial::Waived } else { Trial::Due }
+    Some(previous)
+}
+
+/// Returns the release that stays the previous one until the current one has worked. Between two that never had a task, there is
+/// nothing to choose.
+fn kept_predecessor<'a>(view: &View, service: &'a Service) -> Option<&'a Previous> {
+    let has_run = service.is_paused() || view.tasks_of_service(&service.id).next().is_some();
+    service.predecessor().filter(|previous| has_run || previous.standing == Standing::Good)
+}
+
+fn taken_back(view: &View, service: &Service) -> Previous {
+    Previous { standing: Standing::TakenBack, version: 0, ..release::as_previous(view, service) }
+}
+
+/// Returns what the template of a new spec has shown.
+fn proof_of(service: &Service, spec: &ServiceSpec) -> Proof {
+    let is_restart = service.spec.task.is_restarted_by(&spec.task);
+    match service.releases.current.proof {
+        _ if spec.mode.is_job() => Proof::Waived,
+        Proof::Worked if is_restart => Proof::Waived,
+        // A restart proves nothing, and does not shorten a trial.
+        proof if is_restart => proof,
+        _ if versions::has_worked(service, &spec.task) => Proof::Waived,
+        _ => Proof::Due,
+    }
 }
 
 /// True if a change of the scale leaves the update paused, because it would stop healthy tasks if it resumed.
@@ -176,7 +214,7 @@ pub(crate) fn stays_paused(view: &View, service: &Service, spec: &ServiceSpec, n
 
 /// Returns the service with new tasks due, if one has failed permanently. The previous spec stays: this is not a new release.
 pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
-    if service.pending.is_some() || !rollout::has_given_up(view, service) {
+    if service.pending().is_some() || !rollout::has_given_up(view, service) {
         return None;
     }
     let (mut retried, mut spec) = (service.clone(), service.spec.clone());
@@ -184,7 +222,7 @@ pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
     task.force_update = task.force_update.wrapping_add(1);
     set_spec(&mut retried, spec);
     if let Some(migration) =
-        retried.migration.as_deref_mut().filter(|one| one.spec_version == service.spec_version)
+        retried.releases.migration.as_deref_mut().filter(|one| one.spec_version == service.spec_version)
     {
         migration.spec_version = retried.spec_version;
     }
@@ -192,10 +230,15 @@ pub(crate) fn retry(view: &View, service: &Service) -> Option<Service> {
 }
 
 /// Lets what a deploy starts or repeats wait for the other services of that deploy. `version`: that of the template before.
-pub(crate) fn join_deploy(service: &mut Service, version: u64, at: Timestamp) {
-    if service.spec_version != version || service.is_unproven || service.held_since().is_some() {
-        release::hold_from(service, at);
+pub(crate) fn join_deploy(draft: &Draft, service: &mut Service, version: u64) {
+    if is_deployed(service, version) {
+        gate::hold(draft, service);
     }
+}
+
+/// True if a deploy starts or repeats the current release. `version`: that of the template before.
+pub(super) fn is_deployed(service: &Service, version: u64) -> bool {
+    service.spec_version != version || service.is_unproven() || service.is_held()
 }
 
 /// Origin of a rollback.
@@ -207,43 +250,64 @@ pub(crate) enum Rollback<'a> {
     Automatic(&'a str),
 }
 
+/// What a rollback returns to.
+#[derive(Debug, Clone)]
+pub(crate) struct Target {
+    pub(crate) spec: ServiceSpec,
+    pub(crate) standing: Standing,
+}
+
 /// Gives the service an earlier spec, as it was admitted again.
-pub(crate) fn roll_back(
-    view: &View,
-    service: &mut Service,
-    earlier: ServiceSpec,
-    rollback: Rollback<'_>,
-    now: Timestamp,
-) {
-    release::adopt(view, service);
-    let (from, was_unproven) = (service.spec_version, service.proven_spec().is_some());
-    if earlier.task != service.spec.task || rollback != Rollback::Requested {
-        (service.is_unproven, service.release) = (false, Some(ReleaseFlags::default()));
-    }
-    let replaced = set_spec(service, earlier);
-    let (previous, message) = match rollback {
-        Rollback::Requested => (Some(Box::new(replaced)), "manually requested rollback".to_owned()),
-        Rollback::Automatic(why) => (None, format!("update rolled back due to {why}")),
+pub(crate) fn roll_back(draft: &Draft, service: &mut Service, target: Target, rollback: Rollback<'_>) {
+    let (from, now) = (service.spec_version, draft.now());
+    let (previous, ending, message) = match rollback {
+        Rollback::Requested => {
+            let previous = match kept_predecessor(draft, service) {
+                Some(_) => taken_back(draft, service),
+                None => Previous { version: 0, ..release::as_previous(draft, service) },
+            };
+            (Some(Box::new(previous)), Event::RolledBack, "manually requested rollback".to_owned())
+        }
+        Rollback::Automatic(why) => (None, Event::Failed, format!("update rolled back due to {why}")),
     };
-    service.is_previous_unproven = was_unproven && previous.is_some();
-    service.previous_spec = previous;
+    if target.spec.task != service.spec.task || rollback != Rollback::Requested {
+        let base = base_of(service, &target.spec);
+        release::begin(service, service.releases.unused_id(), 0, ending);
+        let current = &mut service.releases.current;
+        (current.base, current.dependencies) = (base, None);
+        current.note(Event::Began(if target.standing == Standing::Good {
+            Proof::Worked
+        } else {
+            Proof::Due
+        }));
+    }
+    set_spec(service, target.spec);
+    service.releases.previous = previous;
     let state = UpdateState::RollbackStarted;
-    service.update_status = Some(UpdateStatus { state, started_at: now, message, ..UpdateStatus::default() });
+    let status = UpdateStatus { state, started_at: now, message, ..UpdateStatus::default() };
+    service.releases.current.set_status(Some(status));
     pre_deploy::control::note_rollback(service, from, now);
 }
 
-/// Replaces the spec and returns the one before. A change of the template increments its version, which begins another update.
-fn set_spec(service: &mut Service, mut spec: ServiceSpec) -> ServiceSpec {
+/// Returns the release that brought the template of an earlier spec; [`ReleaseId::NONE`] if it is older than the previous one.
+fn base_of(service: &Service, earlier: &ServiceSpec) -> ReleaseId {
+    let previous = service.releases.previous.as_deref().map(|previous| (&previous.spec, previous.base));
+    let mut known = [(&service.spec, service.releases.current.base)].into_iter().chain(previous);
+    known.find(|(spec, _)| spec.task.is_same_release(&earlier.task)).map_or_default(|(_, base)| base)
+}
+
+/// Replaces the spec. A change of the template increments its version, which begins another update.
+pub(crate) fn set_spec(service: &mut Service, mut spec: ServiceSpec) {
     service.is_repeated = false;
     if spec.task == service.spec.task {
         spec.task = service.spec.task.clone();
     } else {
         service.spec_version += 1;
         // Unknown until the consequences of the change are derived.
-        (service.release_number, service.previous_release_number) = (0, 0);
-        service.update_status = None;
+        service.releases.current.number = 0;
+        service.releases.current.set_status(None);
     }
-    std::mem::replace(&mut service.spec, spec)
+    service.spec = spec;
 }
 
 /// True if two templates differ at most in what managers derive from ports and domains.

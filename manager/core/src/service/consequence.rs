@@ -1,15 +1,15 @@
 //! Consequence: what follows from any change of services, whether a command or a control loop has made it.
 //!
 //! Reads:   the services before and after a change.
-//! Writes:  releases that await a replaced one; finished slots; the confinement of stack-limited users; the numbers and
-//!          phases of releases; domains and schedules that come from labels.
+//! Writes:  finished slots; the confinement of stack-limited users; the numbers of releases, and the end of those without
+//!          tasks; domains and schedules that come from labels.
 //! Never:   lets the caller choose among these steps.
 //! Start:   [`with_consequences`].
 
 use swarm_types::id::ServiceId;
 
+use super::release;
 use super::rotation::{self, Trigger};
-use super::{pre_deploy, release};
 use crate::control::{Denied, stack_limit};
 use crate::domain::label_domain;
 use crate::job::cronjob;
@@ -41,12 +41,8 @@ pub(crate) fn with_consequences<T>(
 /// `start`: the number of changes that the draft had before.
 fn derive(draft: &mut Draft, start: usize, deployed: &[ServiceId]) {
     for id in draft.services_changed_since(start) {
-        if deployed.contains(&id) {
-            pre_deploy::control::fail_awaiting(draft, &id, deployed);
-            rotation::keep_finished(draft, &id, Trigger::Deploy);
-        } else {
-            rotation::keep_finished(draft, &id, Trigger::Data);
-        }
+        let trigger = if deployed.contains(&id) { Trigger::Deploy } else { Trigger::Data };
+        rotation::keep_finished(draft, &id, trigger);
     }
     // It may change a template, and the labels of a confined service refer only to its own stack.
     stack_limit::mark(draft);
@@ -56,7 +52,7 @@ fn derive(draft: &mut Draft, start: usize, deployed: &[ServiceId]) {
     label_domain::follow(draft);
     cronjob::follow(draft);
     for id in draft.services_changed_since(start) {
-        release::record::after_command(draft, &id);
+        release::note_scale(draft, &id);
     }
 }
 

@@ -6,87 +6,66 @@
 //! Start:   [`not_ready`], [`Waiting`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
+use swarm_types::service::gate::{Dependencies, Need};
 use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState};
+use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
-use swarm_types::task::{Task, TaskSpec};
-use swarm_types::time::Timestamp;
 
 use crate::node::absence::is_away;
-use crate::service::versions;
+use crate::service::gate;
 use crate::store::{Event, Object, View};
 use crate::task::dirty::is_dirty;
 use crate::task::rules::has_succeeded;
 
 /// Returns the first unmet dependency of a held release, as text.
 pub fn not_ready(view: &View, service: &Service) -> Option<String> {
-    open(view, service, &service.spec, service.held_since()?).next().map(words)
+    let dependencies = service.releases.current.dependencies.as_ref();
+    open(view, &service.spec, dependencies).next().map(|open| open.words())
 }
 
-/// Returns the dependencies that are not met of the current or the pending spec of a service. `since`: the time of its deploy.
+/// A dependency of a waiting release on a service that exists.
+pub(crate) struct Awaited<'a> {
+    dependency: &'a Dependency,
+    pub(crate) service: &'a Arc<Service>,
+    need: Option<Need>,
+}
+
+impl Awaited<'_> {
+    /// Returns what the release waits for, as text that follows the name of its service.
+    pub(crate) fn words(&self) -> String {
+        match self.dependency.condition {
+            DependencyCondition::Running => format!("waits for service {} to run", self.dependency.service),
+            DependencyCondition::Completed => {
+                format!("waits for service {} to complete", self.dependency.service)
+            }
+        }
+    }
+
+    /// See [`gate::withdrawal`].
+    pub(crate) fn withdrawal(&self) -> Option<String> {
+        gate::withdrawal(self.service, self.need?)
+    }
+}
+
+/// Returns the dependencies that are not met of the release with this spec and this wait.
 pub(crate) fn open<'a>(
     view: &'a View,
-    service: &Service,
     spec: &'a ServiceSpec,
-    since: Timestamp,
-) -> impl Iterator<Item = &'a Dependency> + use<'a> {
-    let is_release = |task: &TaskSpec| task.is_same_release(&spec.task);
-    let versions = service.versions.iter().filter(|version| is_release(&version.spec.task));
-    let deploys = Deploys {
-        latest_began_at: versions::first_at(service, is_release),
-        all: versions.map(|version| version.at).collect(),
+    dependencies: Option<&'a Dependencies>,
+) -> impl Iterator<Item = Awaited<'a>> {
+    let awaited = move |dependency: &'a Dependency| {
+        let service = view.service_by_name(&dependency.service)?;
+        Some(Awaited { dependency, service, need: gate::need_of(dependencies?, spec, service) })
     };
-    spec.depends_on.iter().filter(move |dependency| !is_met(view, dependency, since, &deploys))
+    spec.depends_on.iter().filter_map(awaited).filter(|awaited| !is_met(view, awaited))
 }
 
-/// The times at which a waiting release was deployed.
-struct Deploys {
-    /// Its first deploy since the service had another release. Later ones have repeated it.
-    latest_began_at: Timestamp,
-    all: Vec<Timestamp>,
-}
-
-impl Deploys {
-    /// True if the deploy at this time was one before the release. A rollback in between does not part what was deployed together.
-    fn follow(&self, at: Timestamp) -> bool {
-        at < self.latest_began_at && !self.all.contains(&at)
-    }
-}
-
-/// Returns how a service has lost the version that it had at a time, as text that follows its name. None if it has that
-/// version or a later one.
-pub(crate) fn withdrawal(service: &Service, since: Timestamp) -> Option<&'static str> {
-    let versions = versions::complete(service);
-    let count = versions.iter().take_while(|version| version.at <= since).count();
-    let (needed, earlier) = versions[..count].split_last()?;
-    let had_failed =
-        service.pending.as_ref().is_some_and(|pending| !pending.is_open() && pending.run.since < since);
-    if had_failed || service.spec.revision() > needed.spec.revision() {
-        return None;
-    }
-    let is_present = |spec: &ServiceSpec| spec.task.is_same_release(&service.spec.task);
-    let is_stopped = |spec: &ServiceSpec| {
-        matches!(spec.mode, Mode::Replicated { replicas: 0 } | Mode::ReplicatedJob { completions: 0, .. })
-    };
-    if !is_present(&needed.spec) && earlier.iter().any(|version| is_present(&version.spec)) {
-        Some("was rolled back")
-    } else {
-        (is_stopped(&service.spec) && !is_stopped(&needed.spec)).then_some("was scaled to 0")
-    }
-}
-
-/// Returns what a service waits for, as text that follows its name.
-pub(crate) fn words(dependency: &Dependency) -> String {
-    match dependency.condition {
-        DependencyCondition::Running => format!("waits for service {} to run", dependency.service),
-        DependencyCondition::Completed => format!("waits for service {} to complete", dependency.service),
-    }
-}
-
-fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Deploys) -> bool {
-    let Some(other) = view.service_by_name(&dependency.service) else { return true };
-    if other.has_open_release() || withdrawal(other, since).is_some() {
+fn is_met(view: &View, awaited: &Awaited<'_>) -> bool {
+    let &Awaited { dependency, service: other, need } = awaited;
+    if other.has_open_release() || awaited.withdrawal().is_some() {
         return false;
     }
     let current = || view.tasks_of_service(&other.id).filter(|task| !is_dirty(view, task, other));
@@ -94,7 +73,7 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Depl
     match (dependency.condition, other.spec.mode) {
         (_, Mode::Replicated { replicas: 0 }) => true,
         (DependencyCondition::Running, _) if other.is_scheduled() => true,
-        _ if other.held_since().is_some() => false,
+        _ if other.is_held() => false,
         (DependencyCondition::Completed, Mode::ReplicatedJob { .. } | Mode::GlobalJob) => {
             has_completed(view, other)
         }
@@ -113,10 +92,10 @@ fn is_met(view: &View, dependency: &Dependency, since: Timestamp, deploys: &Depl
                 return false;
             }
             // Old tasks suffice if the update that has stopped belongs to an earlier deploy.
-            let is_earlier = other.update_status.is_some()
-                && deploys.follow(versions::first_at(other, |task| *task == *other.spec.task));
+            let is_earlier = other.update_state().is_some()
+                && need.is_some_and(|need| other.releases.current.id < need.first_joint);
             is_earlier && !is_changing(other) && serving.next().is_some()
-                || other.proven_spec().is_none() && current().any(|task| runs(task) || has_run(task))
+                || other.predecessor().is_none() && current().any(|task| runs(task) || has_run(task))
         }
     }
 }
@@ -152,7 +131,7 @@ pub fn depends_on(view: &View, service: &ServiceId, other: &ServiceId) -> bool {
 }
 
 fn is_changing(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
 }
 
@@ -170,7 +149,7 @@ impl<T: Ord + Copy> Waiting<T> {
     /// Registers `who` to be checked again after a change of the service itself, which may have run by then, or of one
     /// of its dependencies.
     pub fn add(&mut self, service: &Service, who: T) {
-        if service.spec.depends_on.is_empty() && service.earlier_writers.is_empty() {
+        if service.spec.depends_on.is_empty() && service.releases.current.writers.is_empty() {
             return;
         }
         let others = service.spec.depends_on.iter().map(|dependency| &dependency.service);

@@ -1,7 +1,7 @@
 //! Pre-deploy: runs the step before a release, lets the release take effect, and runs `on_rollback`.
 //!
 //! Reads:   services with a pending release or a due `on_rollback`, their tasks, the services that they wait for.
-//! Writes:  tasks of steps; Service.pending, Service.migration; Service.spec when a release takes effect.
+//! Writes:  tasks of steps; the next release and the migration of a service; Service.spec when a release takes effect.
 //! Never:   creates a second task for a run: the task and the run's state are one entry of the log.
 //! Start:   [`Steps::plan`].
 //!
@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
+use swarm_types::service::phase::Outcome;
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, Run, RunState, Step};
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
@@ -28,7 +29,6 @@ use crate::plan::Plan;
 use crate::reason::Reason;
 use crate::service::dependency;
 use crate::service::pre_deploy::control::{abandon, release};
-use crate::service::release::record;
 use crate::service::template;
 use crate::stack::staging;
 use crate::store::{Event, Object, View};
@@ -73,7 +73,7 @@ impl ControlLoop for Steps {
             self.open.retain(|id| plan.service(id).is_some_and(|service| is_open(service)));
             let mut services: Vec<ServiceId> = self.open.iter().copied().collect();
             // A release with a step may take a port from one without.
-            services.sort_by_key(|id| plan.service(id).and_then(|s| s.pending.as_ref()).map(|p| p.has_step));
+            services.sort_by_key(|id| plan.service(id).and_then(|s| s.pending()).map(|p| p.has_step));
             let before = plan.fresh().len();
             for id in services {
                 if plan.is_full() {
@@ -103,8 +103,8 @@ fn is_open(service: &Service) -> bool {
 }
 
 fn next_deadline(service: &Service) -> Option<Timestamp> {
-    let step = service.pending.as_deref().map(|pending| (&pending.spec, &pending.run));
-    let undo = service.migration.as_deref().and_then(|m| Some((&m.spec, m.undo.as_ref()?)));
+    let step = service.pending().map(|pending| (&pending.spec, &pending.run));
+    let undo = service.releases.migration.as_deref().and_then(|m| Some((&m.spec, m.undo.as_ref()?)));
     let running = step.into_iter().chain(undo).filter(|(_, run)| run.state == RunState::Running);
     running.map(|(spec, run)| run.since.plus(task::timeout(spec))).min()
 }
@@ -113,19 +113,20 @@ fn next_deadline(service: &Service) -> Option<Timestamp> {
 fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
     let Some(stored) = plan.service(id).cloned() else { return };
     let mut service = Service::clone(&stored);
-    if let Some(migration) = &stored.migration
+    if let Some(migration) = &stored.releases.migration
         && let Some(run) = next_undo(plan, ctx, &stored, migration)
     {
-        service.migration = Some(Box::new(Migration { undo: Some(run), ..Migration::clone(migration) }));
+        service.releases.migration =
+            Some(Box::new(Migration { undo: Some(run), ..Migration::clone(migration) }));
         plan.put_service(service, Reason::OnRollback);
         return;
     }
-    let Some(pending) = stored.pending.as_deref().filter(|pending| pending.is_open()) else { return };
+    let Some(pending) = stored.pending().filter(|pending| pending.is_open()) else { return };
     match next(plan, ctx, &stored, pending) {
         Next::Stay => return,
-        Next::Run(run) => service.pending = Some(Box::new(PendingRelease { run, ..pending.clone() })),
+        Next::Run(run) => service.releases.next = Some(Box::new(PendingRelease { run, ..pending.clone() })),
         Next::FailLater(awaited_failure) => {
-            service.pending = Some(Box::new(PendingRelease { awaited_failure, ..pending.clone() }));
+            service.releases.next = Some(Box::new(PendingRelease { awaited_failure, ..pending.clone() }));
         }
         Next::Fail(why) => abandon(&mut service, RunState::Failed, why, ctx.now),
         Next::Release => match plan.command(Reason::Released, |draft| release(draft, &stored)) {
@@ -136,7 +137,7 @@ fn advance(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId) {
             }
         },
     }
-    record::put(plan, service, Reason::PreDeploy);
+    plan.put_service(service, Reason::PreDeploy);
 }
 
 /// Next step of a pending release.
@@ -156,7 +157,7 @@ fn next(plan: &mut Plan, ctx: &mut Context<'_>, service: &Service, pending: &Pen
     let run = &pending.run;
     // A migration that has begun is not interrupted for the failure of another one.
     if run.state == RunState::Running {
-        // Stored, because any update of the other service removes its failed release.
+        // Stored, because the other service may try its release again meanwhile.
         if pending.awaited_failure.is_empty()
             && let Err(why) = awaited(plan, pending)
         {
@@ -192,10 +193,15 @@ fn awaited(view: &View, pending: &PendingRelease) -> Result<Option<String>, Stri
         return Err(pending.awaited_failure.clone());
     }
     let mut waits = None;
-    for id in &pending.awaits {
-        let other = view.service(id).ok_or("a service of the same deploy was removed")?;
+    for step in &pending.awaits {
+        let other = view.service(&step.service).ok_or("a service of the same deploy was removed")?;
         let name = &other.spec.annotations.name;
-        match other.pending.as_ref().map(|pending| pending.run.state) {
+        let has_taken_effect = step.is_of(other.releases.current.id)
+            || step.release.is_some_and(|id| other.result_of(id) == Some(Outcome::Good));
+        match other.pending().filter(|next| step.is_of(next.id)).map(|next| next.run.state) {
+            None if !has_taken_effect => {
+                return Err(format!("the release of {name} in the same deploy was replaced"));
+            }
             None | Some(RunState::Succeeded) => {}
             Some(RunState::Waiting | RunState::Running) => {
                 waits.get_or_insert_with(|| format!("waiting for the pre-deploy step of {name}"));
@@ -214,11 +220,11 @@ fn obstacle(view: &View, service: &Service, pending: &PendingRelease) -> Option<
     if is_undoing || task::is_any_alive(view, &service.id) {
         return Some("the pre-deploy step is waiting for an earlier step to finish".into());
     }
-    if let Some(earlier) = service.earlier_writers.first() {
+    if let Some(earlier) = service.releases.current.writers.first() {
         return Some(format!("the pre-deploy step {}", template::waits_for(earlier)));
     }
-    let open = dependency::open(view, service, &pending.spec, pending.run.since).next()?;
-    Some(format!("the pre-deploy step {}", dependency::words(open)))
+    let open = dependency::open(view, &pending.spec, pending.dependencies.as_ref()).next()?;
+    Some(format!("the pre-deploy step {}", open.words()))
 }
 
 /// Returns the new state of the run of `on_rollback`; none if it stays.
@@ -238,8 +244,7 @@ fn next_undo(
 /// True if `on_rollback` may start: no task needs the migrated data any more, and no other step runs. It would also undo
 /// data that the step of a pending release has migrated.
 fn is_undo_due(view: &View, service: &Service) -> bool {
-    let has_later_step =
-        service.pending.as_ref().is_some_and(|pending| pending.has_step && pending.is_open());
+    let has_later_step = service.pending().is_some_and(|pending| pending.has_step && pending.is_open());
     !has_later_step
         && is_undo_next(view, service, |task| task::is_alive(view, task))
         && !task::is_any_alive(view, &service.id)
@@ -248,8 +253,8 @@ fn is_undo_due(view: &View, service: &Service) -> bool {
 /// True if `on_rollback` waits, the rollback is over, and no task of the release remains for which `counts` holds.
 fn is_undo_next(view: &View, service: &Service, counts: impl Fn(&Task) -> bool) -> bool {
     let is_waiting = service.undo_run().is_some_and(|run| run.state == RunState::Waiting);
-    let Some(migration) = service.migration.as_deref().filter(|_| is_waiting) else { return false };
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let Some(migration) = service.releases.migration.as_deref().filter(|_| is_waiting) else { return false };
+    let state = service.update_state();
     let remains = |task: &Arc<Task>| {
         task.spec_version == migration.spec_version && !task.is_of(service) && counts(task)
     };

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
+use swarm_types::service::status::Update;
 use swarm_types::service::{Mode, Service, UpdateState, UpdateStatus};
 use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
@@ -68,14 +69,13 @@ pub(crate) fn has_given_up(view: &View, service: &Service) -> bool {
 fn stored(view: &View, service: &Service) -> Option<Rollout> {
     // A change of a job with a schedule starts no task: the next run has it.
     let of_schedule = || service.is_scheduled().then_some(Rollout::Succeeded);
-    let of_update = || failed_update(view, service, service.update_status.as_ref()?).map(Rollout::Failed);
+    let of_update = || failed_update(view, service, &service.update_status()?).map(Rollout::Failed);
     crate::service::pre_deploy::report::rollout(view, service).or_else(of_schedule).or_else(of_update)
 }
 
 /// Returns the result that follows from the tasks, and the time at which it changes without any event.
 fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Rollout, Option<Timestamp>) {
-    let status = service.update_status.as_ref();
-    let open = status.filter(|_| is_open(status));
+    let open = open_update(service);
     let slots = slot::states(view, service, since, open.is_some());
     let next = match all_run_since(service, &slots) {
         Some(_)
@@ -88,7 +88,7 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
         // A migration may fail long after the monitoring period.
         Some(started) if !started.is_zero() && proof::is_unfinished(view, service) => None,
         // The next command must find the success recorded.
-        Some(_) if service.is_unproven && proof::works(view, service, now) => None,
+        Some(_) if service.is_unproven() && proof::works(view, service, now) => None,
         Some(started) => Some((Rollout::Succeeded, monitored_at(view, service, started, slots.is_empty()))),
         None if open.is_some_and(|status| is_decided_later(view, service, status, &slots, now)) => None,
         None => failure(view, service, slots, since).map(|(failure, at)| (Rollout::Failed(failure), at)),
@@ -99,8 +99,14 @@ fn of_tasks(view: &View, service: &Service, since: Since, now: Timestamp) -> (Ro
     }
 }
 
-fn is_open(status: Option<&UpdateStatus>) -> bool {
-    status.is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted))
+/// Returns the update or rollback that is replacing tasks.
+fn open_update(service: &Service) -> Option<&Update> {
+    service
+        .releases
+        .current
+        .update
+        .as_ref()
+        .filter(|update| update.completed_at.is_none() && !service.is_paused())
 }
 
 /// Returns the failure that the update loop has stored.
@@ -152,7 +158,7 @@ fn ends_with_delay(service: &Service) -> bool {
 
 /// Returns the end of the monitoring period of tasks that run since `started`.
 fn monitored_at(view: &View, service: &Service, started: Timestamp, has_no_task: bool) -> Timestamp {
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     let monitor = match state == Some(UpdateState::RollbackCompleted) {
         true => service.spec.rollback_policy().watch(),
         false => policy(service).watch(),
@@ -170,7 +176,7 @@ fn monitored_at(view: &View, service: &Service, started: Timestamp, has_no_task:
 fn is_decided_later(
     view: &View,
     service: &Service,
-    status: &UpdateStatus,
+    status: &Update,
     slots: &[State],
     now: Timestamp,
 ) -> bool {
@@ -204,7 +210,7 @@ fn failure(
             }
             State::Starting { .. } => is_any_starting = true,
             // An open update is blocked by now; otherwise one is about to begin.
-            State::Outdated => is_any_starting |= !is_open(service.update_status.as_ref()),
+            State::Outdated => is_any_starting |= open_update(service).is_none(),
             State::Done { .. } => {}
         }
     }

@@ -1,7 +1,7 @@
 //! Rotation: another version of a secret or config replaces the tasks that run, and repeats no finished work.
 //!
 //! Reads:   services before and after a command, their tasks.
-//! Writes:  Service.spec, Service.pending; resets `update_status`; Task.spec_version of finished slots.
+//! Writes:  Service.spec, Service.releases; Task.spec_version of finished slots.
 //! Never:   creates or stops tasks; changes the template of a task.
 //! Start:   [`follow`], [`keep_finished`].
 
@@ -15,7 +15,7 @@ use swarm_types::task::policy::RestartCondition;
 use swarm_types::task::{Task, TaskSpec};
 
 use super::change::replace_spec;
-use super::release;
+use super::{gate, release};
 use crate::slot::state::{self as slot, Slot};
 use crate::store::{Draft, Key, View};
 use crate::task::dirty::is_current;
@@ -58,13 +58,15 @@ pub(crate) fn follow(draft: &mut Draft, newest: &DataObject) {
         let mut spec = service.spec.clone();
         refresh(&mut spec.task, newest);
         // The result of this change is not that of an earlier release whose step has failed.
-        service.pending.take_if(|pending| !pending.is_open() && !pending.is_first);
-        replace_spec(draft, &mut service, spec, draft.now());
+        if !service.has_open_release() && !service.is_unreleased() {
+            release::drop_next(&mut service, &spec);
+        }
+        replace_spec(draft, &mut service, spec, None);
         // A database gets a new password before its clients.
         let mut dependencies =
             service.spec.depends_on.iter().filter_map(|one| draft.service_by_name(&one.service));
-        if service.held_since().is_none() && dependencies.any(|other| ids.contains(&other.id)) {
-            release::hold_from(&mut service, draft.now());
+        if !service.is_held() && dependencies.any(|other| ids.contains(&other.id)) {
+            gate::hold(draft, &mut service);
         }
         draft.put_service(service);
     }
@@ -74,13 +76,12 @@ pub(crate) fn follow(draft: &mut Draft, newest: &DataObject) {
 pub(crate) fn repeat(draft: &mut Draft, newest: &DataObject) {
     follow(draft, newest);
     for mut service in services(draft, |service| service.spec.uses_data(&newest.id)) {
-        let is_updating =
-            service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+        let is_updating = service.update_state() == Some(UpdateState::Updating);
         if !is_updating && is_incomplete(draft, &service, newest) {
-            service.update_status = None;
+            service.releases.current.set_status(None);
         }
         // A pending release is updated automatically only to versions that are newer than its admission.
-        if let Some(pending) = service.pending.as_mut().filter(|pending| pending.is_open()) {
+        if let Some(pending) = service.releases.next.as_mut().filter(|pending| pending.is_open()) {
             refresh(&mut pending.spec.task, newest);
         }
         draft.put_service(service);
@@ -91,7 +92,7 @@ pub(crate) fn repeat(draft: &mut Draft, newest: &DataObject) {
 fn is_incomplete(view: &View, service: &Service, newest: &DataObject) -> bool {
     let mut running = view.tasks_of_service(&service.id).filter(|task| task.is_wanted() && task.is_live());
     let previous =
-        service.previous_spec.as_ref().filter(|_| service.is_paused() && service.spec.uses_data(&newest.id));
+        service.previous_spec().filter(|_| service.is_paused() && service.spec.uses_data(&newest.id));
     previous.is_some_and(|spec| has_older(&spec.task, newest))
         || running.any(|task| has_older(&task.spec, newest))
 }

@@ -79,7 +79,7 @@ fn fallback<'a>(view: &View, service: &'a Service) -> Option<Template<'a>> {
 
 /// Returns the version of the run that a job continues while its next one is held.
 pub(crate) fn held_run(view: &View, service: &Service) -> Option<u64> {
-    let version = service.held_since().and_then(|_| fallback(view, service))?.version;
+    let version = fallback(view, service).filter(|_| service.is_held())?.version;
     // A template that only had scheduled runs has none to continue.
     view.tasks_of_service(&service.id)
         .any(|task| task.spec_version == version && task.run.is_zero())
@@ -88,8 +88,13 @@ pub(crate) fn held_run(view: &View, service: &Service) -> Option<u64> {
 
 /// Returns the reason why tasks with this template may not start yet; none if they may.
 pub(crate) fn hold(view: &View, service: &Service, template: Template<'_>) -> Option<String> {
-    let why =
-        service.earlier_writers.first().map(waits_for).or_else(|| dependency::not_ready(view, service))?;
+    let why = service
+        .releases
+        .current
+        .writers
+        .first()
+        .map(waits_for)
+        .or_else(|| dependency::not_ready(view, service))?;
     let is_proven = service.proven_template().is_some_and(|proven| proven.matches(template));
     (!is_proven && !has_started(view, service, template)).then_some(why)
 }

@@ -1,11 +1,11 @@
 //! Update: which slots an update or rollback takes next, and when it has ended.
 //!
 //! Reads:   a service, its tasks, nodes, and the services that it depends on.
-//! Writes:  causes for slots; Service.update_status; Release.trial; on rollback Service.spec.
+//! Writes:  causes for slots; the update and the phase of the current release; on rollback Service.spec.
 //! Never:   creates or stops a task itself; stores its progress: that follows from the tasks' templates, states and times.
 //! Start:   [`step`], [`Progress::read`].
 //!
-//! An update belongs to one spec: a new spec clears `update_status`, and the next pass begins again. A successor that cannot
+//! An update belongs to one spec: a new spec clears its status, and the next pass begins again. A successor that cannot
 //! start stops nothing: the update pauses with the reason. While the [release] is held, no task is replaced.
 //!
 //! The parallelism holds across updates: a slot that is [broken](proof::is_broken) is updated first, and counts until it has a
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::{NodeId, ServiceId};
-use swarm_types::service::release::Trial;
+use swarm_types::service::phase;
 use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
@@ -138,8 +138,7 @@ impl Update {
     fn decide(&mut self, plan: &mut Plan, ctx: &mut Context<'_>, id: ServiceId) -> Next {
         let settled = release::settle(plan, &id, ctx.now);
         let stepped = step(plan, ctx, &id, &mut self.budget);
-        let proven = release::record::prove(plan, &id, ctx.now);
-        [settled, stepped, proven].into_iter().flatten().reduce(Wake::min)
+        settled.into_iter().chain(stepped).reduce(Wake::min)
     }
 }
 
@@ -155,13 +154,13 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     let service = plan.service(id).cloned()?;
     if service.spec.mode.is_job() || service.is_scheduled() {
         // A job has no tasks to replace: it runs again with the spec that it has returned to.
-        if let Some(status) = service.update_status.as_ref().filter(|_| is_rollback(&service)) {
+        if let Some(status) = service.update_status().filter(|_| is_rollback(&service)) {
             let progress = Progress::read(plan, &service, status.started_at, ctx.now);
             put_status(plan, &service, ended(&service, &progress, status.started_at, ctx.now));
         }
         return None;
     }
-    let status = service.update_status.clone();
+    let status = service.update_status();
     match status.as_ref().map(|s| s.state) {
         Some(UpdateState::Paused | UpdateState::RollbackPaused) => return None,
         Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => {
@@ -183,7 +182,7 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     let started = status.filter(open).map_or(ctx.now, |s| s.started_at);
     let progress = Progress::read(plan, &service, started, ctx.now);
     let policy = policy(&service);
-    if service.held_since().is_some() && !progress.is_done() {
+    if service.is_held() && !progress.is_done() {
         return advance(plan, ctx, &service, &progress, started, budget);
     }
     if let Some(why) = progress.failure(policy) {
@@ -191,8 +190,8 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
     }
     if progress.batch.has_passed() {
         let mut service = Service::clone(&service);
-        service.release.get_or_insert_default().trial = Trial::Passed;
-        release::record::put(plan, service, Reason::TrialPassed);
+        service.releases.current.note(phase::Event::TrialPassed);
+        plan.put_service(service, Reason::TrialPassed);
         return Some(Wake::Now);
     }
     if progress.is_done() {
@@ -200,9 +199,11 @@ fn step(plan: &mut Plan, ctx: &mut Context<'_>, id: &ServiceId, budget: &mut Bud
         // Failures within the allowed ratio do not count. Without any task, nothing is known.
         let has_run = template::has_started(plan, &service, service.template())
             && !proof::is_unfinished(plan, &service);
-        let is_unproven =
-            service.is_unproven && (progress.has_failed(policy) || progress.total == 0 || !has_run);
-        put_status(plan, &Service { is_unproven, ..Service::clone(&service) }, status);
+        let mut service = Service::clone(&service);
+        if has_run && progress.total > 0 && !progress.has_failed(policy) {
+            service.releases.current.note(phase::Event::Proven);
+        }
+        put_status(plan, &service, status);
         return rest(&progress);
     }
     advance(plan, ctx, &service, &progress, started, budget)

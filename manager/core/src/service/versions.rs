@@ -5,24 +5,17 @@
 //! Never:   stores a version: `control/history.rs` does.
 //! Start:   [`list`].
 
-use crate::service::dependency;
+use crate::service::{dependency, release};
 use crate::store::{SlotKey, View};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use swarm_types::service::pre_deploy::RunState;
-use swarm_types::service::releases::ReleaseId;
+use swarm_types::service::status::Direction;
 use swarm_types::service::version::{Author, ServiceVersion};
-use swarm_types::service::{Mode, Service, ServiceSpec, UpdateState, UpdateStatus};
+use swarm_types::service::{Mode, Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
-
-/// Returns the time of the first of the latest versions with such a template; that of the service if none is recorded.
-pub(crate) fn first_at(service: &Service, is_it: impl Fn(&TaskSpec) -> bool) -> Timestamp {
-    let versions = service.versions.iter().rev().skip_while(|one| !is_it(&one.spec.task));
-    let times = versions.take_while(|one| is_it(&one.spec.task)).map(|one| one.at);
-    times.filter(|at| !at.is_zero()).last().unwrap_or(service.meta.updated_at)
-}
 
 /// True if the template worked when the service last had it.
 pub(crate) fn has_worked(service: &Service, template: &TaskSpec) -> bool {
@@ -49,20 +42,13 @@ pub fn list(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
     // A release of a stopped service has not been tried, unless it was stopped because of it.
     let was_tried =
         versions.iter().rev().nth(1).is_some_and(|one| one.is_unproven && one.spec.task == service.spec.task);
-    // Without its proof, a first release counts if it runs without a failure: there is nothing else to return to.
-    let runs_well = || {
-        !slots(&[TaskState::Running, TaskState::Complete]).is_empty()
-            && slots(&[TaskState::Failed, TaskState::Rejected]).is_empty()
-    };
-    let first = Some(service.releases.current).filter(|release| release.id == ReleaseId::FIRST);
-    let is_failed_first =
-        first.is_some_and(|first| first.phase.is_in_progress()) && tasks().next().is_some() && !runs_well();
-    let is_unproven =
-        service.pending.as_ref().is_some_and(|pending| pending.run.state != RunState::Cancelled)
-            || (service.is_unproven || service.held_since().is_some())
-                && (was_tried || tasks().next().is_some())
-            || is_failed_job
-            || is_failed_first;
+    let is_open = service.is_unproven() || service.is_held();
+    let is_failed_first = service.releases.current.outcome.is_none()
+        && !service.spec.mode.is_job()
+        && !release::counts_as_good(view, service);
+    let is_unproven = service.pending().is_some_and(|pending| pending.run.state != RunState::Cancelled)
+        || (is_open || is_failed_first) && (was_tried || tasks().next().is_some())
+        || is_failed_job;
     let recorded = if service.versions.is_empty() { versions.len() } else { service.versions.len() };
     for version in &mut versions[recorded - 1..] {
         let is_withdrawn = service.is_rolled_back_automatically() && version.spec.task != service.spec.task;
@@ -84,7 +70,7 @@ pub fn missing(view: &View, spec: &ServiceSpec) -> Vec<String> {
 /// Returns the spec that a user has set last, which may still wait for a pre-deploy step. A rollback that cancels a
 /// release sets the present spec again.
 pub(crate) fn requested(service: &Service) -> &ServiceSpec {
-    let pending = service.pending.as_deref().filter(|pending| pending.run.state != RunState::Cancelled);
+    let pending = service.pending().filter(|pending| pending.run.state != RunState::Cancelled);
     pending.map_or(&service.spec, |pending| &pending.spec)
 }
 
@@ -102,20 +88,15 @@ pub(crate) fn is_same(a: &ServiceSpec, b: &ServiceSpec) -> bool {
 /// before an upgrade.
 pub(crate) fn complete(service: &Service) -> Vec<Arc<ServiceVersion>> {
     let mut versions = service.versions.clone();
-    if let Some(previous) = service.previous_spec.as_deref().filter(|_| service.versions.is_empty()) {
+    if let Some(previous) = service.previous_spec().filter(|_| service.versions.is_empty()) {
         add(&mut versions, Timestamp::ZERO, &Author::default(), previous);
     }
-    let is_rollback = |status: &&UpdateStatus| {
-        matches!(
-            status.state,
-            UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted
-        )
-    };
-    let at = match service.update_status.as_ref().filter(is_rollback) {
-        Some(status) => status.started_at,
-        None if versions.is_empty() && service.spec_version == 1 => service.meta.created_at,
-        None => Timestamp::ZERO,
-    };
+    let at =
+        match service.releases.current.update.as_ref().filter(|update| update.direction == Direction::Back) {
+            Some(update) => update.started_at,
+            None if versions.is_empty() && service.spec_version == 1 => service.meta.created_at,
+            None => Timestamp::ZERO,
+        };
     add(&mut versions, at, &Author::default(), requested(service));
     versions
 }

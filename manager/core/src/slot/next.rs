@@ -392,7 +392,7 @@ pub(super) fn may_change_node(task: &Task) -> bool {
 }
 
 fn is_on_hold(service: &Service) -> bool {
-    service.is_paused() || service.held_since().is_some()
+    service.is_paused() || service.is_held()
 }
 
 /// Returns the time by which a reachable node has ended a task that is to stop, and has reported that.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use swarm_types::container::{Mount, MountKind};
 use swarm_types::id::NodeId;
 use swarm_types::node::{Node, NodeState};
-use swarm_types::service::release::Trial;
+use swarm_types::service::phase::Proof;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
@@ -186,12 +186,11 @@ pub(crate) fn is_unfinished(view: &View, service: &Service) -> bool {
 /// True if the template is due for a trial, and that can save something: a later batch, an old task, or an automatic rollback.
 pub(crate) fn is_on_trial(view: &View, service: &Service) -> bool {
     let policy = policy(service);
-    let is_due = service.is_unproven && service.release.unwrap_or_default().trial == Trial::Due;
+    let is_due = service.releases.current.proof == Proof::Due && service.is_unproven();
     if !is_due || policy.parallelism == 0 || policy.failure_action == FailureAction::Continue {
         return false;
     }
-    let is_updating =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_updating = service.update_state() == Some(UpdateState::Updating);
     let may_roll_back =
         is_updating && policy.failure_action == FailureAction::Rollback && service.proven_spec().is_some();
     let is_old = |task: &Task| is_dirty(view, task, service);

@@ -11,7 +11,7 @@ use super::{last_deploy, record, record_of, removal, services_of, staging, write
 use crate::context::Context;
 use crate::control::apply::{self, Applied, Command, NamedNetworks, Safeguards};
 use crate::control::{Denied, resolve};
-use crate::service::{release, versions};
+use crate::service::versions;
 use crate::store::{Draft, View};
 
 /// Commands, and their meaning for a stack.
@@ -66,10 +66,6 @@ pub fn apply(draft: &mut Draft, request: &Request, ctx: &mut Context<'_>) -> Res
         },
     };
     writer::order(draft, commands);
-    // Staging may have deferred a change after its command.
-    for id in draft.services_changed_since(0) {
-        release::record::after_command(draft, &id);
-    }
     for one in &mut applied {
         one.release =
             draft.service(&one.id.as_str().into()).and_then(|service| service.releases.in_progress());

@@ -1,7 +1,7 @@
 //! Deploys: the control loop that finishes what a deploy, a rollback or the removal of a stack has begun.
 //!
 //! Reads:   the records of stacks, their services and tasks; networks that are removed.
-//! Writes:  the result of the last deploy of a stack, and its removals; Service.earlier_writers; deletes those networks, and
+//! Writes:  the result of the last deploy of a stack, and its removals; the earlier writers of releases; deletes those networks, and
 //!          the records of stacks without services.
 //! Never:   removes anything for a deploy that has not succeeded.
 //! Start:   [`Deploys::plan`].
@@ -52,7 +52,11 @@ impl ControlLoop for Deploys {
             open: BTreeMap::new(),
             running: BTreeSet::new(),
             dirty: view.stacks().map(|stack| stack.id).collect(),
-            takers: view.services().filter(|one| !one.earlier_writers.is_empty()).map(|one| one.id).collect(),
+            takers: view
+                .services()
+                .filter(|one| !one.releases.current.writers.is_empty())
+                .map(|one| one.id)
+                .collect(),
             dirty_networks: networks.clone(),
             networks,
         }
@@ -68,7 +72,7 @@ impl ControlLoop for Deploys {
                 if let Some(Object::Service(old)) = event.before() {
                     self.dirty.extend(stack_of(&old.spec.annotations.labels));
                 }
-                self.takers.extend((!service.earlier_writers.is_empty()).then_some(service.id));
+                self.takers.extend((!service.releases.current.writers.is_empty()).then_some(service.id));
                 self.notice_networks(&service.newest_spec().task);
             }
             Object::Task(task) => {
@@ -183,11 +187,11 @@ fn write(plan: &mut Plan, reason: Reason, change: impl FnOnce(&mut Draft)) {
 /// Forgets the earlier writers of a service that have stopped. Returns true if one remains.
 fn forget_writers(plan: &mut Plan, id: &ServiceId) -> bool {
     let Some(stored) = plan.service(id).cloned() else { return false };
-    let earlier_writers =
-        Vec::from_iter(stored.earlier_writers.iter().filter(|one| writer::is_writing(plan, one)).cloned());
-    let remains = !earlier_writers.is_empty();
-    if earlier_writers != stored.earlier_writers {
-        plan.put_service(Service { earlier_writers, ..Service::clone(&stored) }, Reason::WriterStopped);
+    let mut service = Service::clone(&stored);
+    service.releases.current.writers.retain(|one| writer::is_writing(plan, one));
+    let remains = !service.releases.current.writers.is_empty();
+    if service.releases.current != stored.releases.current {
+        plan.put_service(service, Reason::WriterStopped);
     }
     remains
 }

@@ -161,8 +161,7 @@ fn last_deploy(view: &View, stack: &Stack, number: u64) -> Deploy {
 }
 
 fn has_worked(service: &Service) -> bool {
-    let is_updating =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_updating = service.update_state() == Some(UpdateState::Updating);
     let is_proven = service.versions.last().is_some_and(|version| !version.is_unproven);
     is_proven && !is_updating && !service.is_paused()
 }

@@ -78,14 +78,14 @@ fn of_service(
     let since = Since { version: deploy.attempted_after, at: deploy.attempted_at };
     let (rollout, changes_at) = rollout::read(view, service, since, now);
     // The update of a superseded deploy may fail later. This one has relied on it then.
-    let was_rolled_back = service.update_status.as_ref().is_some_and(|status| status.started_at <= since.at);
+    let was_rolled_back = service.update_status().is_some_and(|status| status.started_at <= since.at);
     let is_earlier = |cause| {
         !member.is_changed && was_rolled_back && matches!(cause, Cause::RolledBack | Cause::PreDeploy)
     };
     match rollout {
         Rollout::InProgress => Verdict::Open(changes_at),
         Rollout::Failed(failure) if !is_earlier(failure.cause) => {
-            let only_waits = service.pending.as_ref().is_some_and(|pending| !pending.has_step);
+            let only_waits = service.pending().is_some_and(|pending| !pending.has_step);
             failed(only_waits || failure.cause == Cause::Dependency, &failure.message)
         }
         _ if is_withdrawn => failed(false, "the service was rolled back or replaced"),

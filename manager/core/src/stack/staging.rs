@@ -21,7 +21,8 @@ use super::{record_of, removal, services_of, writer};
 use crate::context::Context;
 use crate::control::apply::{Applied, Command, apply, spec_of};
 use crate::control::{Denied, admission};
-use crate::service::pre_deploy::control::{dependencies, waiting};
+use crate::service::pre_deploy::control::{dependencies, steps_of};
+use crate::service::release::{self, Awaits};
 use crate::store::handover::released;
 use crate::store::{Draft, View};
 
@@ -116,8 +117,7 @@ fn hold_back(
         let (mut reduced, start) = (commands.to_vec(), draft.checkpoint());
         let moves: Vec<Move> = reduced.iter_mut().filter_map(|command| take_out(command, &holders)).collect();
         let staged = run(draft, &reduced, stack, |one| !first.contains(&ServiceId::new(&one.id)), ctx)?;
-        let has_step =
-            |one: &&Arc<Service>| one.pending.as_ref().is_some_and(|it| it.has_step && it.is_open());
+        let has_step = |one: &&Arc<Service>| one.pending().is_some_and(|it| it.has_step && it.is_open());
         let steps: Vec<ServiceId> = services_of(draft, stack).filter(has_step).map(|one| one.id).collect();
         let needed: BTreeSet<ServiceId> = steps.iter().flat_map(|id| dependencies(draft, id)).collect();
         let is_needed =
@@ -228,11 +228,14 @@ fn postpone(draft: &mut Draft, one: &Move<'_>, steps: &[ServiceId]) -> Result<()
     let stored =
         draft.service_by_name(one.taker()).ok_or_else(|| Denied::not_found("service", one.taker()))?;
     let mut service = Service::clone(stored);
-    let mut pending = service.pending.take().filter(|pending| pending.is_open()).unwrap_or_else(|| {
-        let mut pending = waiting(service.spec.clone(), false, false, draft.now());
-        pending.awaits = steps.to_vec();
-        pending
-    });
+    let is_deferred = service.has_open_release();
+    if !is_deferred {
+        release::request(draft, &mut service, stored.spec.clone(), Awaits::OtherSteps);
+    }
+    let Some(pending) = &mut service.releases.next else { return Ok(()) };
+    if !is_deferred {
+        pending.awaits = steps_of(draft, steps.iter().copied());
+    }
     pending.spec.endpoint.ports.clone_from(&one.spec.endpoint.ports);
     pending.spec.domains.clone_from(&one.spec.domains);
     pending.spec.certificates.clone_from(&one.spec.certificates);
@@ -245,7 +248,7 @@ fn postpone(draft: &mut Draft, one: &Move<'_>, steps: &[ServiceId]) -> Result<()
         }
     }
     admission::admit(&mut later, &service.id, &mut pending.spec)?;
-    draft.put_service(Service { pending: Some(pending), ..service });
+    draft.put_service(service);
     Ok(())
 }
 

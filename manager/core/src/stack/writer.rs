@@ -1,7 +1,7 @@
 //! Writers: lets a service wait for the one whose volume or directory it takes over, and refuses it if that one stays.
 //!
 //! Reads:   services before and after a transaction; the tasks of earlier writers.
-//! Writes:  Service.earlier_writers.
+//! Writes:  the earlier writers of the current release.
 //! Never:   orders services that shared their data before, or that both stay in a deploy.
 //! Start:   [`check_leftovers`], [`order`], [`is_writing`].
 //!
@@ -111,12 +111,12 @@ pub(super) fn order(draft: &mut Draft, commands: &[Command]) {
             let mut places =
                 taken_over(&giver.spec, old.and_then(|old| running_spec(old)), taker.newest_spec());
             places.retain(|place| !rest.is_some_and(|rest| writes_to(&rest.task, &rest.annotations, place)));
-            let has_step = |one: &Service| one.pending.as_ref().is_some_and(|it| it.has_step && it.is_open());
+            let has_step = |one: &Service| one.pending().is_some_and(|it| it.has_step && it.is_open());
             let waiting =
                 || changed.iter().filter(|one| one.id == taker.id || rest.is_none() && has_step(one));
             for place in places {
                 // The giver may still be waiting for its own predecessor.
-                let mut writers = giver.earlier_writers.clone();
+                let mut writers = giver.releases.current.writers.clone();
                 writers.retain(|earlier| earlier.place == place && view.service(&earlier.service).is_none());
                 writers.push(EarlierWriter {
                     service: giver.id,
@@ -132,11 +132,12 @@ pub(super) fn order(draft: &mut Draft, commands: &[Command]) {
 }
 
 fn add(draft: &mut Draft, id: &ServiceId, writer: &EarlierWriter) {
-    let Some(stored) = draft.service(id).filter(|stored| !stored.earlier_writers.contains(writer)) else {
+    let Some(stored) = draft.service(id).filter(|stored| !stored.releases.current.writers.contains(writer))
+    else {
         return;
     };
     let mut service = Service::clone(stored);
-    service.earlier_writers.push(writer.clone());
+    service.releases.current.writers.push(writer.clone());
     draft.put_service(service);
 }
 

@@ -162,7 +162,7 @@ impl Reaper {
         let ids = |spec: &TaskSpec| spec.container.data.iter().map(|data| data.id).collect::<Vec<_>>();
         for service in plan.services() {
             used.extend(ids(&service.spec.task));
-            used.extend(service.previous_spec.iter().flat_map(|spec| ids(&spec.task)));
+            used.extend(service.previous_spec().into_iter().flat_map(|spec| ids(&spec.task)));
             used.extend(service.versions.iter().flat_map(|version| ids(&version.spec.task)));
         }
         used.extend(

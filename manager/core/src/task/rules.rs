@@ -136,7 +136,7 @@ pub(crate) fn has_closed_port(task: &Task) -> bool {
 
 /// Returns the update policy that applies now: a rollback has its own.
 pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
-    match service.update_status.as_ref().map(|status| status.state) {
+    match service.update_state() {
         Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback_policy(),
         _ => &service.spec.update,
     }

@@ -1,14 +1,14 @@
 //! Pinned services: the move of a volume whose service has a constraint for the old node.
 //!
 //! Reads:   services, their volumes, nodes.
-//! Writes:  Service.update_status: a paused update continues.
+//! Writes:  the current release: a paused update continues.
 //! Never:   starts the new release before the move has ended: its constraints would bar the way back.
 //! Start:   [`steps`], [`loosen`], [`resume_updates`].
 
 use std::sync::Arc;
 
 use swarm_types::id::NodeId;
-use swarm_types::service::{Service, UpdateState};
+use swarm_types::service::{Service, UpdateState, UpdateStatus};
 use swarm_types::task::TaskSpec;
 use swarm_types::task::volume::{Owner, volumes};
 
@@ -60,11 +60,10 @@ pub(super) fn resume_updates(draft: &mut Draft, volume: &str, from: &NodeId) {
     };
     let services: Vec<Service> = draft.services().filter(has_waited).map(|one| Service::clone(one)).collect();
     for mut service in services {
-        if let Some(status) =
-            service.update_status.as_mut().filter(|status| status.state == UpdateState::Paused)
-        {
-            status.state = UpdateState::Updating;
-            status.message = "update in progress".into();
+        if let Some(paused) = service.update_status().filter(|status| status.state == UpdateState::Paused) {
+            let status =
+                UpdateStatus { state: UpdateState::Updating, message: "update in progress".into(), ..paused };
+            service.releases.current.set_status(Some(status));
             draft.put_service(service);
         }
     }

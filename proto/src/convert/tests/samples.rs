@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_types::service::releases::{Phase, Release, ReleaseId, Releases, Successor};
+use swarm_types::service::gate::{Dependencies, Need};
+use swarm_types::service::phase::{Outcome, Successor};
+use swarm_types::service::releases::{Ended, Previous, Release, ReleaseId, Releases, Standing};
 use swarm_types::stack::writer::EarlierWriter;
 use swarm_types::task::listening::{AwaitedPorts, DeclaredPorts, Listening, Route};
 use swarm_types::volume::directory;
@@ -417,43 +419,37 @@ pub(super) fn full_service() -> Service {
     Service {
         id: "s".into(),
         spec_version: 9,
-        is_unproven: true,
         follows_changes: true,
-        is_previous_unproven: true,
         is_repeated: true,
-        release: Some(swarm_types::service::release::ReleaseFlags {
-            held_since: Timestamp(3),
-            fallback_version: 8,
-            trial: swarm_types::service::release::Trial::Waived,
-        }),
-        releases: Releases {
-            current: Release { id: ReleaseId(3), deploy: 4, phase: Phase::Trial },
-            next: Some(Release::new(ReleaseId(4), 5)),
-            ended: vec![Release {
-                id: ReleaseId(2),
-                deploy: 3,
-                phase: Phase::Superseded(Successor { version: 7, deploy: 4 }),
-            }],
-        },
+        releases: full_releases(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() }),
         last_deploy: 4,
-        earlier_writers: vec![EarlierWriter {
-            service: "s0".into(),
-            name: "db".into(),
-            place: "data".into(),
-        }],
-        release_number: 6,
-        previous_release_number: 5,
-        previous_spec: Some(Box::new(ServiceSpec { mode: Mode::Replicated { replicas: 4 }, ..spec.clone() })),
         spec,
-        update_status: Some(UpdateStatus {
-            state: UpdateState::RollbackPaused,
-            started_at: Timestamp(1),
-            completed_at: Timestamp(2),
-            message: "m".into(),
-        }),
         endpoint: Endpoint { ports: full_ports(), vips },
         ..Service::default()
     }
+}
+
+fn full_releases(spec: ServiceSpec) -> Releases {
+    let need = Need { service: "db".into(), release: ReleaseId(2), first_joint: ReleaseId(6) };
+    let mut current = Release {
+        base: ReleaseId(1),
+        number: 6,
+        dependencies: Some(Dependencies { since: Timestamp(3), needs: Some(vec![need]) }),
+        writers: vec![EarlierWriter { service: "s0".into(), name: "db".into(), place: "data".into() }],
+        opened: vec!["port 80".into()],
+        ..Release::first(ReleaseId(3), 4)
+    };
+    current.set_status(Some(UpdateStatus {
+        state: UpdateState::RollbackCompleted,
+        started_at: Timestamp(1),
+        completed_at: Timestamp(2),
+        message: "m".into(),
+    }));
+    let previous =
+        Previous { spec, base: ReleaseId(2), number: 5, version: 8, standing: Standing::TakenBack };
+    let outcome = Outcome::Superseded(Successor { version: 7, deploy: 4 });
+    let ended = vec![Ended { id: ReleaseId(2), deploy: 3, outcome }];
+    Releases { previous: Some(Box::new(previous)), ended, ..Releases::of(current) }
 }
 
 pub(super) fn full_account() -> swarm_types::domain::acme::AcmeAccount {

@@ -26,7 +26,7 @@ use crate::reach;
 /// Fails if an update has created the task to replace a running one, although its budget is used up.
 pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Result<(), String> {
     let (Some(service), Some(base)) = (view.service(&made.service), base) else { return Ok(()) };
-    let policy = match service.update_status.as_ref().map(|status| status.state) {
+    let policy = match service.update_state() {
         Some(UpdateState::RollbackStarted) => service.spec.rollback_policy(),
         _ => &service.spec.update,
     };

@@ -93,7 +93,7 @@ impl MovesAreSafe {
 }
 
 fn may_move(service: &Service) -> bool {
-    let (spec, state) = (&service.spec, service.update_status.as_ref().map(|status| status.state));
+    let (spec, state) = (&service.spec, service.update_state());
     let least = if spec.update.order == UpdateOrder::StartFirst { 1 } else { 2 };
     matches!(spec.mode, Mode::Replicated { replicas } if replicas >= least)
         && matches!(state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted))

@@ -18,15 +18,13 @@ pub fn check(before: &View, view: &View, made: &Task, base: Option<u64>) -> Resu
     let service = view.service(&made.service).filter(|service| !service.spec.mode.is_job());
     let Some(service) = service.filter(|_| base == Some(before.version())) else { return Ok(()) };
     let mut slot = before.tasks_of_slot(&made.service, SlotKey::of(made)).filter(|old| old.is_wanted());
-    reach::met_if(service.held_since().is_some());
+    reach::met_if(service.is_held());
     reach::met_if(
         !matches!(made.origin.cause, Cause::SpecChanged | Cause::EmptySlot)
             && made.spec_version != service.spec_version,
     );
     match made.origin.cause {
-        Cause::SpecChanged if service.held_since().is_some() => {
-            Err(format!("{} has a release that is held", made.name()))
-        }
+        Cause::SpecChanged if service.is_held() => Err(format!("{} has a release that is held", made.name())),
         Cause::SpecChanged | Cause::EmptySlot => Ok(()),
         _ if slot.any(|old| old.spec.runs_as(&made.spec)) => Ok(()),
         cause => Err(format!("{} has another template, with the cause {cause:?}", made.name())),

@@ -100,7 +100,7 @@ fn task(view: &View, task: &Task) -> Result<(), String> {
 fn service(view: &View, service: &Service) -> Result<(), String> {
     let name = &service.spec.annotations.name;
     let tasks = || view.tasks_of_service(&service.id).filter(|t| t.is_wanted() && t.is_live());
-    let update = service.update_status.as_ref().map(|u| u.state);
+    let update = service.update_state();
     let waits = tasks().any(|t| t.status.state <= TaskState::Pending)
         || dependency::not_ready(view, service).is_some();
     if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) && !waits {
@@ -154,7 +154,7 @@ fn has_result(view: &View, service: &Service) -> Result<(), String> {
             let line =
                 |t: &Task| format!("{} v{} {}/{}", t.name(), t.spec_version, t.desired_state, t.status.state);
             let tasks: Vec<String> = view.tasks_of_service(&service.id).map(|task| line(task)).collect();
-            Err(format!("the last change has no result: {:?} {tasks:?}", service.update_status))
+            Err(format!("the last change has no result: {:?} {tasks:?}", service.update_status()))
         }
     }
 }

@@ -32,7 +32,7 @@ fn created(before: &View, view: &View, task: &Task) -> Result<(), String> {
     }
     let run = |view: &View| {
         let service = view.service_by_name(&task.service_annotations.name)?;
-        service.pending.as_ref().map(|pending| (pending.run.state, pending.run.task))
+        service.pending().map(|pending| (pending.run.state, pending.run.task))
     };
     reach::met();
     match (run(before), run(view)) {
@@ -46,11 +46,11 @@ fn created(before: &View, view: &View, task: &Task) -> Result<(), String> {
 }
 
 fn released(view: &View, old: &Service, new: &Service) -> Result<(), String> {
-    let Some(pending) = old.pending.as_deref().filter(|p| p.has_step && p.is_open()) else { return Ok(()) };
+    let Some(pending) = old.pending().filter(|p| p.has_step && p.is_open()) else { return Ok(()) };
     let has_succeeded = pending.run.state == RunState::Succeeded
         || view.task(&pending.run.task).is_some_and(|task| task.status.state == TaskState::Complete);
-    reach::met_if(new.pending.is_none());
-    match new.pending.is_none() && !has_succeeded {
+    reach::met_if(new.pending().is_none());
+    match new.pending().is_none() && !has_succeeded {
         true => {
             Err(format!("{} was released without its step: {:?}", new.spec.annotations.name, pending.run))
         }

@@ -15,7 +15,7 @@ use swarm_manager_core::node::absence::is_away;
 use swarm_manager_core::store::{Event, Object, SlotKey, View};
 use swarm_manager_core::task::rules::unfit;
 use swarm_types::id::ServiceId;
-use swarm_types::service::release::Trial;
+use swarm_types::service::phase::Proof;
 use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::origin::Cause;
@@ -130,9 +130,9 @@ impl TrialComesFirst {
 
     fn is_on_trial(&self, service: &Service) -> bool {
         let policy = &service.spec.update;
-        service.is_unproven
-            && service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating)
-            && service.release.is_none_or(|release| release.trial != Trial::Waived)
+        service.is_unproven()
+            && service.update_state() == Some(UpdateState::Updating)
+            && service.releases.current.proof != Proof::Waived
             && policy.parallelism > 0
             && policy.failure_action != FailureAction::Continue
             && policy.max_failure_permille == 0

@@ -106,7 +106,7 @@ pub(super) fn services(sim: &Sim, out: &mut String) {
             Mode::ReplicatedJob { completions, .. } => format!("job of {completions}"),
             Mode::GlobalJob => "global job".into(),
         };
-        let update = service.update_status.as_ref();
+        let update = service.update_status();
         let update = update.map(|u| format!("  {}: {}", u.state.as_str(), u.message)).unwrap_or_default();
         let image = &service.spec.task.container.image;
         // The id of the failed task differs from run to run: print a placeholder.

@@ -103,7 +103,7 @@ fn note_managers(sim: &mut Sim) {
 fn tell_state(sim: &mut Sim) {
     let view = sim.view().clone();
     for service in view.services() {
-        let (spec, status) = (&service.spec, service.update_status.as_ref());
+        let (spec, status) = (&service.spec, service.update_status());
         let update = status.map(|u| format!("{} since {}: {}", u.state.as_str(), u.started_at.0, u.message));
         let (mode, version) = (spec.mode, service.spec_version);
         sim.note(|| format!("{} {mode:?} v{version} {:?} {update:?}", spec.annotations.name, spec.update));
@@ -159,7 +159,7 @@ fn calm(sim: &mut Sim) {
     }
     // An update that waits for resources is still monitored, and its state may change.
     let watched = sim.view().services().any(|s| {
-        let state = s.update_status.as_ref().map(|u| u.state);
+        let state = s.update_state();
         matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
     });
     let planned = sim.proposals;
@@ -187,7 +187,7 @@ fn in_quarantine(view: &View, now: Timestamp) -> bool {
 /// template works.
 fn is_monitored(view: &View, now: Timestamp) -> bool {
     let has_no_result =
-        |service: &Service| service.is_unproven || service.releases.current.phase.is_in_progress();
+        |service: &Service| service.is_unproven() || service.releases.current.outcome.is_none();
     view.services().filter(|service| has_no_result(service)).any(|service| {
         let period = service.spec.update.watch().max(service.spec.rollback_policy().watch());
         let began = |task: &Task| task.status.running_since.max(task.status.confirmed_at);

@@ -281,8 +281,17 @@ fn a_crash_loop_stays_a_problem_when_a_reboot_stops_its_task() {
         model.take(step::named(name), SETTLED);
     }
     model.finish();
-    // Here a drain stops one that has not started.
-    run_sequence(Variant::of(1273), step::ALL, 1273);
+}
+
+#[test]
+fn a_crash_loop_stays_a_problem_when_a_drain_stops_a_task_that_has_not_started() {
+    let mut model = Model::new(Variant::of(1273));
+    let first = [("last good file", 36), ("break db", 8), ("crash", 240), ("rotate the secret", 240)];
+    let then = [("stack rollback", 1), ("the client dies", 240), ("drain", 1), ("break job", 1)];
+    for (name, seconds) in first.into_iter().chain(then) {
+        model.take(step::named(name), Duration::from_secs(seconds));
+    }
+    model.finish();
 }
 
 #[test]

@@ -169,7 +169,7 @@ fn the_same_spec_runs_again_only_what_has_failed_permanently() {
         deploy(&mut world, &[&spec]).unwrap();
         complete(&mut world, "init");
         let retried = stored(&world, "init");
-        assert_eq!((result(&world, "init").as_str(), &retried.previous_spec), ("succeeded", &None));
+        assert_eq!((result(&world, "init").as_str(), retried.previous_spec()), ("succeeded", None));
         deploy(&mut world, &[&retried.spec]).unwrap();
         assert_eq!(stored(&world, "init").spec_version, retried.spec_version);
     }

@@ -110,7 +110,10 @@ fn a_rollback_by_the_cluster_keeps_its_number() {
     world.set_image("bob", "image:2");
     let (state, started_at) = (UpdateState::RollbackCompleted, Timestamp(2500));
     let update_status = Some(UpdateStatus { state, started_at, ..UpdateStatus::default() });
-    world.write(Service { spec: first, previous_spec: None, update_status, ..world.web() });
+    let mut rolled = Service { spec: first, ..world.web() };
+    rolled.releases.previous = None;
+    rolled.releases.current.set_status(update_status);
+    world.write(rolled);
     assert_eq!(world.lines()[2..], ["3 2500  image:1"]);
     world.set_image("bob", "image:3");
     assert_eq!(world.lines()[2..], ["3 2500  image:1", "4 4000 bob image:3"]);
@@ -169,7 +172,7 @@ fn a_write_has_only_its_new_version() {
 
     let numbers = |world: &World| world.web().versions.iter().map(|one| one.number).collect::<Vec<_>>();
     world.store.apply(26, &transaction).unwrap();
-    world.write(Service { update_status: Some(UpdateStatus::default()), ..world.web() });
+    world.write(swarm_types::testing::with_update(world.web(), UpdateState::Updating));
     assert_eq!(numbers(&world), (7..=26).collect::<Vec<u64>>());
 
     let without = Object::Service(Arc::new(Service { versions: Vec::new(), ..web }));

@@ -125,14 +125,14 @@ impl Protected {
 
 /// Returns the specs whose tasks run, or may run without another command.
 fn specs(service: &Service) -> impl Iterator<Item = &ServiceSpec> {
-    let is_settled = service.update_status.as_ref().is_none_or(|status| match status.state {
+    let is_settled = service.update_status().is_none_or(|status| match status.state {
         UpdateState::Completed | UpdateState::RollbackCompleted => true,
         UpdateState::Updating
         | UpdateState::Paused
         | UpdateState::RollbackStarted
         | UpdateState::RollbackPaused => false,
     });
-    let previous = service.previous_spec.as_deref().filter(|_| !is_settled);
+    let previous = service.previous_spec().filter(|_| !is_settled);
     [&service.spec, service.newest_spec()].into_iter().chain(previous)
 }
 

@@ -2,6 +2,7 @@ use super::*;
 use crate::control::DeniedKind;
 use crate::store::{Store, View};
 use swarm_types::id::{IdSource, Seed};
+use swarm_types::service::UpdateStatus;
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 
@@ -87,8 +88,7 @@ fn what_the_cluster_notes_of_a_service_is_in_no_updates_way() {
     let id = world.create(web()).unwrap();
     let read = world.get(id).meta.version;
     let noted = |draft: &mut Draft| {
-        let status = Some(UpdateStatus { message: "update in progress".into(), ..UpdateStatus::default() });
-        draft.put_service(Service { update_status: status, ..(**draft.service(&id).unwrap()).clone() });
+        draft.put_service(testing::with_update(get(draft, &id)?, UpdateState::Updating));
         Ok::<_, Denied>(())
     };
     world.run(|draft, _| noted(draft)).unwrap();
@@ -109,7 +109,7 @@ fn labels_and_scale_do_not_touch_the_template() {
     let service = world.get(id);
     assert_eq!(service.spec_version, 1);
     assert_eq!(service.spec.annotations.labels["a"], "b");
-    assert_eq!(service.previous_spec.as_deref(), Some(&web()));
+    assert_eq!(service.previous_spec(), Some(&web()));
     world.update(id, testing::service("web").image("image:2").build()).unwrap();
     assert_eq!(world.get(id).spec_version, 2);
 }
@@ -130,27 +130,19 @@ fn who_scales_during_an_update_still_returns_to_what_was_before_it() {
         ..testing::service("web").image(image).build()
     };
     let mut service = Service { spec: image("a", 2), ..Service::default() };
-    change::replace_spec(&View::default(), &mut service, image("b", 2), Timestamp(1));
-    let status = UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() };
-    (service.update_status, service.is_unproven) = (Some(status), true);
-    change::replace_spec(&View::default(), &mut service, image("b", 5), Timestamp(1));
-    assert_eq!(service.previous_spec.as_deref(), Some(&image("a", 5)));
+    let mut draft = Draft::new(View::default(), Timestamp(1));
+    change::replace_spec(&draft, &mut service, image("b", 2), None);
+    change::replace_spec(&draft, &mut service, image("b", 5), None);
+    assert_eq!(service.previous_spec(), Some(&image("a", 5)));
     assert_eq!(service.spec, image("b", 5));
-    service.update_status.as_mut().unwrap().state = UpdateState::Paused;
-    let (view, id) = (View::default(), ServiceId::new("s"));
-    let mut draft = Draft::new(view, Timestamp(1));
+    let (mut service, id) = (testing::with_update(service, UpdateState::Paused), ServiceId::new("s"));
     draft.put_service(Service { id, ..service.clone() });
     let version = draft.service(&id).unwrap().meta.version;
     update(&mut draft, &id, version, image("b", 7)).unwrap();
-    assert_eq!(
-        draft.service(&id).unwrap().previous_spec.as_deref(),
-        Some(&image("a", 7)),
-        "also when it has stopped"
-    );
-    service.update_status.as_mut().unwrap().state = UpdateState::Completed;
-    service.is_unproven = false;
-    change::replace_spec(&View::default(), &mut service, image("b", 3), Timestamp(1));
-    assert_eq!(service.previous_spec.as_deref(), Some(&image("b", 5)), "as Docker: the last change");
+    assert_eq!(draft.service(&id).unwrap().previous_spec(), Some(&image("a", 7)), "also when it has stopped");
+    service.releases.current.note(Event::Proven);
+    change::replace_spec(&draft, &mut service, image("b", 3), None);
+    assert_eq!(service.previous_spec(), Some(&image("b", 5)), "as Docker: the last change");
 }
 
 #[test]
@@ -165,9 +157,9 @@ fn rollback_swaps_the_specs() {
     let version = world.get(id).meta.version;
     world.run(|draft, _| rollback(draft, &id, version)).unwrap();
     let service = world.get(id);
-    assert_eq!((&service.spec, service.previous_spec.as_deref()), (&web(), Some(&second)));
+    assert_eq!((&service.spec, service.previous_spec()), (&web(), Some(&second)));
     assert_eq!(service.spec_version, 3, "it only grows");
-    assert_eq!(service.update_status.unwrap().state, UpdateState::RollbackStarted);
+    assert_eq!(service.update_status().unwrap().state, UpdateState::RollbackStarted);
 }
 
 #[test]
@@ -180,19 +172,22 @@ fn an_equal_spec_wakes_a_paused_update_and_nothing_else() {
     world.update(id, sent.clone()).unwrap();
     let now = world.get(id);
     assert_eq!(
-        (now.meta.version, &now.spec, &now.previous_spec),
-        (3, &sent, &None),
+        (now.meta.version, &now.spec, now.previous_spec()),
+        (3, &sent, None),
         "no rollback leads there"
     );
     let pause = |draft: &mut Draft, _: &mut Context<'_>| {
         let mut service = Service::clone(draft.service(&id).unwrap());
-        service.update_status = Some(UpdateStatus { state: UpdateState::Paused, ..Default::default() });
+        service
+            .releases
+            .current
+            .set_status(Some(UpdateStatus { state: UpdateState::Paused, ..Default::default() }));
         draft.put_service(service);
         Ok(())
     };
     world.run(pause).unwrap();
     world.update(id, sent).unwrap();
-    assert_eq!(world.get(id).update_status, None);
+    assert_eq!(world.get(id).update_status(), None);
     assert_eq!(View::clone(&world.store.view()).services().count(), 1);
 }
 

@@ -37,15 +37,14 @@ pub(in crate::control) fn confine(draft: &mut Draft, confinement: Confinement) {
         let Some(mut new) = draft.service(&id).map(|service| Service::clone(service)) else { continue };
         let old = draft.base().service(&id).cloned();
         let stored = old.as_ref().map(|old| &old.spec);
-        let waiting = old.as_ref().and_then(|old| old.pending.as_deref()).map(|pending| &pending.spec);
+        let waiting = old.as_ref().and_then(|old| old.pending()).map(|pending| &pending.spec);
         // Tasks of the previous spec still run, so a rollback to it starts nothing new.
         let is_unfinished = |old: &&Arc<Service>| {
-            old.update_status
-                .as_ref()
+            old.update_status()
                 .is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused))
         };
-        let running = old.as_ref().filter(is_unfinished).and_then(|old| old.previous_spec.as_ref());
-        let pending = new.pending.as_deref_mut().map(|pending| (&mut pending.spec, waiting));
+        let running = old.as_ref().filter(is_unfinished).and_then(|old| old.previous_spec());
+        let pending = new.releases.next.as_deref_mut().map(|pending| (&mut pending.spec, waiting));
         for (spec, waiting) in [(&mut new.spec, None)].into_iter().chain(pending) {
             let known = || stored.into_iter().chain(waiting);
             new.is_stack_scoped |= confinement == Confinement::Stack
@@ -57,7 +56,7 @@ pub(in crate::control) fn confine(draft: &mut Draft, confinement: Confinement) {
                 !loses_namespace && known().any(|old| user_namespace::is_restart(&old.task, &spec.task));
             // A step runs with the settings of the tasks.
             let has_new_step = spec.pre_deploy.is_some()
-                && known().chain(running.map(AsRef::as_ref)).all(|old| old.pre_deploy != spec.pre_deploy);
+                && known().chain(running).all(|old| old.pre_deploy != spec.pre_deploy);
             if has_new_step || !is_restart && running.is_none_or(|old| old.task != spec.task) {
                 user_namespace::require(draft, stored, spec);
             }

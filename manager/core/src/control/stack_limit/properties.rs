@@ -178,12 +178,13 @@ impl World {
     /// Rolls `shop_web` back as the leader does after a failed update; none if it has no previous spec.
     fn fail_update(&mut self) -> Option<Result<(), String>> {
         let web = Service::clone(self.store.view().service_by_name("shop_web")?);
-        let spec = web.previous_spec.as_deref()?.clone();
+        let spec = web.previous_spec()?.clone();
+        let target = crate::service::change::Target { spec, standing: Default::default() };
         Some(self.run(false, |draft, _| {
             crate::control::service::begin_rollback(
                 draft,
                 web,
-                spec,
+                target,
                 crate::service::change::Rollback::Automatic(""),
             )
         }))
@@ -273,7 +274,7 @@ proptest! {
                 }
                 Command::RollBack => {
                     let web = world.store.view().service_by_name("shop_web").cloned();
-                    let Some(web) = web.filter(|web| web.previous_spec.is_some()) else { continue };
+                    let Some(web) = web.filter(|web| web.previous_spec().is_some()) else { continue };
                     let result = world.run(true, |draft, _| service::rollback(draft, &web.id, web.meta.version));
                     prop_assert_eq!(result, Ok(()));
                 }
@@ -554,7 +555,7 @@ fn an_automatic_rollback_restores_only_what_concerns_no_other_stack() {
         world.deploy(true, spec("shop", "web", [])).unwrap();
         world.deploy(false, spec("office", OFFICE[0].0, [OFFICE[0].1])).unwrap();
         let web = world.store.view().service_by_name("shop_web").unwrap().clone();
-        let previous = web.previous_spec.as_deref().unwrap();
+        let previous = web.previous_spec().unwrap();
         let result = world.run(false, |draft, _| check_rollback(draft, &web, previous));
         let refusal = result.as_ref().err().map(|why| why.contains("another stack"));
         assert_eq!(refusal, (!is_allowed).then_some(true), "{number}: {result:?}");

@@ -212,7 +212,7 @@ fn a_service_with_privileges_is_only_scaled_and_restarted() {
 fn with_pending(spec: &ServiceSpec, state: RunState) -> Service {
     let mut pending = PendingRelease { spec: spec.clone(), has_step: true, ..PendingRelease::default() };
     pending.run.state = state;
-    Service { pending: Some(Box::new(pending)), ..web("shop", |_| {}) }
+    swarm_types::testing::with_pending(web("shop", |_| {}), pending)
 }
 
 #[test]
@@ -338,8 +338,8 @@ fn an_automatic_rollback_gives_no_recreated_secret_to_a_service_with_privileges(
         });
         service.spec
     };
-    let previous_spec = Some(Box::new(with("first")));
-    let now = Service { is_stack_scoped: true, previous_spec, ..web("shop", |_| {}) };
+    let releases = swarm_types::testing::releases_after(with("first"));
+    let now = Service { is_stack_scoped: true, releases, ..web("shop", |_| {}) };
     let mut world = Draft::new(View::default(), Timestamp(1));
     world.put_service(now.clone());
     assert_eq!(check_rollback(&world, &now, &with("first")), Ok(()));

@@ -209,8 +209,8 @@ fn a_rollback_keeps_the_restrictions_of_later_commands() {
     let open = spec("db", &["db.test", "old.test"], Some(""));
     deploy(&mut world, open.clone());
     deploy(&mut world, with_image(open, "bad"));
-    let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
-    paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+    let paused =
+        swarm_types::testing::with_update(Service::clone(&stored(&world, "db")), UpdateState::Paused);
     world.change(|draft| assert!(draft.put_service(paused)));
     let closed =
         spec("db", &["db.test,from=10.0.0.0/8", "db.test/admin,user=ann:{SHA}x"], Some("10.0.0.0/8"));
@@ -234,8 +234,8 @@ fn a_rollback_keeps_later_restrictions_of_ports_that_replace_the_tasks() {
         let mut world = world();
         deploy(&mut world, host_port(Some(""), "good"));
         deploy(&mut world, host_port(Some(""), "bad"));
-        let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
-        paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+        let paused =
+            swarm_types::testing::with_update(Service::clone(&stored(&world, "db")), UpdateState::Paused);
         world.change(|draft| assert!(draft.put_service(paused)));
         deploy(&mut world, host_port(sources, "bad"));
         assert_eq!(roll_back(&mut world, "db"), NONE);
@@ -251,8 +251,8 @@ fn a_rollback_keeps_a_later_move_to_the_loopback_address() {
     deploy(&mut world, open.clone());
     let mut bad = with_image(open, "bad");
     deploy(&mut world, bad.clone());
-    let mut paused = Service { is_unproven: true, ..Service::clone(&stored(&world, "db")) };
-    paused.update_status.get_or_insert_default().state = UpdateState::Paused;
+    let paused =
+        swarm_types::testing::with_update(Service::clone(&stored(&world, "db")), UpdateState::Paused);
     world.change(|draft| assert!(draft.put_service(paused)));
     bad.endpoint.ports[0].host_ip = Some([127, 0, 0, 1].into());
     deploy(&mut world, bad.clone());
@@ -289,9 +289,9 @@ fn an_automatic_rollback_names_what_it_opens() {
     world.settle(Duration::from_secs(60));
     let db = stored(&world, "db");
     let warning = "port 5432/tcp of service db now admits all addresses instead of 10.0.0.0/8";
-    assert_eq!(db.rollback_warnings(), [warning], "{:?}\n{}", db.update_status, world.tasks(&db.id));
+    assert_eq!(db.rollback_warnings(), [warning], "{:?}\n{}", db.update_status(), world.tasks(&db.id));
     // The alert about the failed update has this message.
-    assert_eq!(db.update_status.as_ref().unwrap().message, format!("rollback completed; {warning}"));
+    assert_eq!(db.update_status().unwrap().message, format!("rollback completed; {warning}"));
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn an_automatic_rollback_gives_a_limited_user_no_path_of_another_stack() {
         deploy(&mut world, of("bank", "new.test", "good"));
         world.settle(Duration::from_secs(60));
         let web = stored(&world, "shop_web");
-        let message = &web.update_status.as_ref().unwrap().message;
+        let message = &web.update_status().unwrap().message;
         assert_eq!(message.contains("new.test, which belongs to another stack"), is_paused, "{message}");
         assert_eq!(web.spec.domains[0].name, if is_paused { "keep.test" } else { "new.test" });
     }

@@ -141,8 +141,7 @@ pub(super) fn condition(
     let present = running + starting;
     let missing = total - present - count(State::Waits);
     let is_explained = present > 0 && missing <= count(State::Left);
-    let is_updating =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_updating = service.update_state() == Some(UpdateState::Updating);
     // An update always lacks some tasks.
     if missing == 0 || is_explained || (is_updating && present > 0) {
         return None;

@@ -43,7 +43,9 @@ fn failed_update(service: &Service, status: &UpdateStatus, now: Timestamp) -> Op
     match status.state {
         UpdateState::Paused | UpdateState::RollbackPaused => Some("is paused"),
         // After a rollback by a user, the spec that was replaced is the previous one; after one by the managers there is none.
-        UpdateState::RollbackStarted | UpdateState::RollbackCompleted if service.previous_spec.is_some() => {
+        UpdateState::RollbackStarted | UpdateState::RollbackCompleted
+            if service.previous_spec().is_some() =>
+        {
             None
         }
         UpdateState::RollbackStarted => Some("was rolled back"),
@@ -56,7 +58,7 @@ fn failed_update(service: &Service, status: &UpdateStatus, now: Timestamp) -> Op
 
 /// Adds the conditions about the last update of a service, and about tasks that ended.
 pub(super) fn conditions(view: &View, service: &Arc<Service>, now: Timestamp, add: Add<'_>) {
-    if let Some(status) = &service.update_status
+    if let Some(status) = &service.update_status()
         && let Some(what) = failed_update(service, status, now)
     {
         // The message of a completed rollback has its warnings.

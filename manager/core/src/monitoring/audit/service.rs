@@ -50,11 +50,11 @@ pub(super) fn split(spec: &ServiceSpec) -> (Fields, ServiceSpec) {
 /// Returns the states of an update and a release that a command can change with the same spec.
 pub(super) fn progress(service: &Service) -> Fields {
     let mut fields = Fields::default();
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     if let Some(paused @ (UpdateState::Paused | UpdateState::RollbackPaused)) = state {
         fields.show("update", paused.as_str());
     }
-    if let Some(pending) = &service.pending {
+    if let Some(pending) = service.pending() {
         fields.show("release", pending.run.state.as_str());
     }
     fields

@@ -8,8 +8,8 @@ use swarm_types::container::{Mount, MountKind, VolumeMount};
 use swarm_types::data::Content;
 use swarm_types::job::run::{Run, Runs};
 use swarm_types::node::{Availability, NodeState};
+use swarm_types::service::UpdateState;
 use swarm_types::service::pre_deploy::{PendingRelease, RunState};
-use swarm_types::service::{UpdateState, UpdateStatus};
 use swarm_types::testing;
 use swarm_types::time::Timestamp;
 use swarm_types::volume::VolumeMove;
@@ -143,13 +143,13 @@ fn a_run_is_recorded_if_a_user_has_requested_it() {
 
 #[test]
 fn a_resumed_update_and_a_repeated_release_are_recorded() {
-    let update_status = Some(UpdateStatus { state: UpdateState::Paused, ..UpdateStatus::default() });
-    let paused = Object::Service(Arc::new(Service { update_status, ..Service::default() }));
+    let paused =
+        Object::Service(Arc::new(swarm_types::testing::with_update(Service::default(), UpdateState::Paused)));
     assert_eq!(lines(&updated(paused, Object::Service(Arc::default()))[0]), ["- update: paused"]);
     let release = |state| {
         let mut pending = PendingRelease::default();
         pending.run.state = state;
-        Object::Service(Arc::new(Service { pending: Some(Box::new(pending)), ..Service::default() }))
+        Object::Service(Arc::new(swarm_types::testing::with_pending(Service::default(), pending)))
     };
     let records = updated(release(RunState::Failed), release(RunState::Waiting));
     assert_eq!(lines(&records[0]), ["- release: failed", "+ release: waiting"]);

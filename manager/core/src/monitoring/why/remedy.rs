@@ -198,7 +198,7 @@ pub(super) fn join(trial: &Trial<'_>, tasks: u64) -> Option<Remedy> {
 /// services of a deploy ahead of it.
 pub(super) fn rollback(view: &View, service: &Service) -> Option<Remedy> {
     // It would cancel a later release, which may be the fix.
-    let state = service.update_status.as_ref().filter(|_| !service.has_open_release())?.state;
+    let state = service.update_status().filter(|_| !service.has_open_release())?.state;
     let previous =
         service.rollback_spec().filter(|_| matches!(state, UpdateState::Paused | UpdateState::Updating))?;
     let (labels, revision) = (&service.spec.annotations.labels, versions::requested(service).revision());

@@ -80,7 +80,7 @@ fn is_current(view: &View, task: &Task) -> bool {
 
 /// Returns the state of a release that has not taken effect, and that of the task of its step.
 fn release(view: &View, service: &Service) -> Vec<Finding> {
-    let Some(run) = service.pending.as_deref().map(|pending| &pending.run) else { return Vec::new() };
+    let Some(run) = service.pending().map(|pending| &pending.run) else { return Vec::new() };
     let topic = if run.state == RunState::Failed { Topic::Failed } else { Topic::State };
     let finding = Finding::new(topic, &service.spec.annotations.name, run.message.clone());
     let step = view.task(&run.task).filter(|_| run.state == RunState::Running);
@@ -102,8 +102,8 @@ fn closed_ports(query: &Query<'_>, service: &Service) -> Option<Finding> {
 
 /// Returns the state of an update that has not completed.
 fn update(query: &Query<'_>, service: &Service) -> Option<Finding> {
-    let (view, status) = (query.view, service.update_status.as_ref()?);
-    if service.held_since().is_some()
+    let (view, status) = (query.view, service.update_status()?);
+    if service.is_held()
         && let Rollout::Failed(failure) = rollout::read(view, service, Since::change_of(service), query.now).0
         && failure.cause == Cause::Dependency
     {

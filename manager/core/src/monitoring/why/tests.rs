@@ -82,7 +82,7 @@ fn is_healthy(world: &Testbed) -> bool {
     let service = view.service_by_name("web").unwrap();
     let tasks: Vec<&Arc<Task>> = view.tasks_of_service(&service.id).filter(|task| task.is_wanted()).collect();
     let has_memory = |task: &Task| !(1..PROGRAM_BYTES).contains(&task.spec.resources.limits.memory_bytes);
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     matches!(state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted))
         && !tasks.is_empty()
         && tasks.len() as u64 == wanted(&view, service)

@@ -124,5 +124,5 @@ fn a_rollback_to_a_version_fails_the_releases_that_await_its_step() {
     submit(&mut world, &[Command::RollBackService { id: web.id, version: web.meta.version, to: Some(1) }]);
     let api = stored(&world, "api");
     assert_eq!(api.spec.task.container.image, "api:1", "its migration has not run");
-    assert_eq!(api.pending.as_ref().map(|pending| pending.run.state), Some(RunState::Failed));
+    assert_eq!(api.pending().map(|pending| pending.run.state), Some(RunState::Failed));
 }

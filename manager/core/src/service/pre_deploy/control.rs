@@ -1,7 +1,7 @@
 //! Pre-deploy: keeps a change of a service pending until the step before its release has succeeded.
 //!
 //! Reads:   services; secrets and configs.
-//! Writes:  Service.pending and Service.migration; the spec, when a pending release takes effect.
+//! Writes:  the next release and the migration of a service; the spec, when a pending release takes effect.
 //! Never:   creates or stops the task of a step: the loop in `crate::service::pre_deploy` does.
 //! Start:   [`defer`], [`release`], [`join_deploy`].
 
@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
+use swarm_types::service::gate::AwaitedStep;
+use swarm_types::service::phase::Event;
 use swarm_types::service::pre_deploy::{Migration, PendingRelease, Run, RunState};
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::TaskSpec;
@@ -18,43 +20,16 @@ use crate::control::service::{is_paused_or_rolled_back, without_sent};
 use crate::control::{Denied, admission};
 use crate::service::change::{self, Effect, Kind, Phase, effect, replace_spec};
 use crate::service::consequence::with_consequences;
-use crate::service::release::hold_from;
+use crate::service::gate;
+use crate::service::release::{self, Awaits};
 use crate::store::{Draft, View};
-
-/// Returns a release that has just been requested.
-pub(crate) fn waiting(
-    spec: ServiceSpec,
-    is_first: bool,
-    has_step: bool,
-    now: Timestamp,
-) -> Box<PendingRelease> {
-    let run = Run { since: now, message: "waiting for the pre-deploy step".into(), ..Run::default() };
-    Box::new(PendingRelease {
-        spec,
-        is_first,
-        has_step,
-        awaits: Vec::new(),
-        awaited_failure: String::new(),
-        run,
-    })
-}
-
-/// Returns the pending release of a new service; none if it has no step.
-pub(crate) fn first(spec: &ServiceSpec, now: Timestamp) -> Option<Box<PendingRelease>> {
-    spec.pre_deploy.as_ref().map(|_| waiting(spec.clone(), true, true, now))
-}
 
 /// Handles an update with an admitted spec. Returns true if that is all, false if the service is to get the spec now.
 ///
 /// # Errors
 /// Fails if another release is pending, and the update cannot repeat, scale or replace it.
-pub(crate) fn defer(
-    view: &View,
-    service: &mut Service,
-    spec: &ServiceSpec,
-    now: Timestamp,
-) -> Result<bool, Denied> {
-    if service.has_open_release() && amend(view, service, spec, now)? {
+pub(crate) fn defer(draft: &Draft, service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
+    if service.has_open_release() && amend(draft, service, spec)? {
         return Ok(true);
     }
     let is_first = service.is_unreleased();
@@ -66,41 +41,45 @@ pub(crate) fn defer(
         Some(RunState::Waiting) => is_release,
         Some(RunState::Succeeded | RunState::Failed | RunState::Cancelled) | None => is_release || is_changed,
     };
-    service.migration.take_if(|migration| migration.is_rolled_back && is_obsolete);
+    service.releases.migration.take_if(|migration| migration.is_rolled_back && is_obsolete);
     let has_step = is_release && spec.pre_deploy.is_some();
-    service.pending = has_step.then(|| waiting(spec.clone(), is_first, true, now));
+    match has_step {
+        true => release::request(draft, service, spec.clone(), Awaits::OwnStep),
+        false => release::drop_next(service, spec),
+    }
     Ok(has_step && !is_first)
 }
 
 /// Handles an update while a release is pending. Returns false if the update replaces that release.
-fn amend(view: &View, service: &mut Service, spec: &ServiceSpec, now: Timestamp) -> Result<bool, Denied> {
-    let Some(pending) = &mut service.pending else { return Ok(false) };
+fn amend(draft: &Draft, service: &mut Service, spec: &ServiceSpec) -> Result<bool, Denied> {
+    let (is_first, now) = (service.is_unreleased(), draft.now());
+    let Some(pending) = &mut service.releases.next else { return Ok(false) };
     let kind = match Kind::of(&service.spec, spec) {
         Kind::Scale => Kind::Scale,
-        _ if repeats(pending, spec) => Kind::Repeat,
+        _ if repeats(pending, spec, is_first) => Kind::Repeat,
         _ if spec.revision() != service.spec.revision() => Kind::Release,
         // Such a command, a restart included, is based on the present spec, and does not mean to drop the release.
         _ if spec.task.is_same_release(&service.spec.task) => Kind::Settings,
         kind @ (Kind::Repeat | Kind::Settings | Kind::Release) => kind,
     };
-    let awaited = pending.awaits.iter().filter_map(|id| view.service(id)?.pending.as_deref());
+    let awaited = pending.awaits.iter().filter_map(|step| draft.service(&step.service)?.pending());
     let is_migrating = awaited.chain([&**pending]).any(|one| one.run.state == RunState::Running);
     match effect(if is_migrating { Phase::Migrating } else { Phase::Pending }, kind) {
         Effect::Supersede => {
-            abandon(service, RunState::Cancelled, "the release was replaced".into(), now);
+            undo_step(service, now);
             return Ok(false);
         }
         Effect::Amend => (pending.spec.mode, service.spec.mode) = (spec.mode, spec.mode),
         Effect::Keep => {
             pending.spec = spec.clone();
             pending.awaited_failure.clear();
-            // It waits for the dependencies as they are now.
             if pending.run.state == RunState::Waiting {
                 pending.run.since = now;
             }
-            if pending.is_first {
+            if is_first {
                 service.spec = spec.clone();
             }
+            gate::renew(draft, service);
         }
         Effect::Reject | Effect::Replace => {
             let name = &service.spec.annotations.name;
@@ -113,35 +92,12 @@ fn amend(view: &View, service: &mut Service, spec: &ServiceSpec, now: Timestamp)
     Ok(true)
 }
 
-/// Fails the releases that await the step of a service, if a command has replaced its release and not `deployed` them too.
-pub(crate) fn fail_awaiting(draft: &mut Draft, id: &ServiceId, deployed: &[ServiceId]) {
-    let Some((old, new)) = draft.base().service(id).cloned().zip(draft.service(id).cloned()) else { return };
-    let Some(pending) = old.pending.as_deref().filter(|pending| pending.is_open()) else { return };
-    let has_taken_effect =
-        new.migration.as_ref().is_some_and(|one| one.at == pending.run.since && !one.is_rolled_back);
-    // The others see a cancelled release by themselves, as long as it is stored.
-    let spec = new.pending.as_ref().map_or(&new.spec, |pending| &pending.spec);
-    if has_taken_effect || spec.task == pending.spec.task {
-        return;
-    }
-    let view = View::clone(draft);
-    for other in view.services().filter(|other| other.has_open_release() && !deployed.contains(&other.id)) {
-        let mut other = Service::clone(other);
-        let Some(pending) = other.pending.as_mut().filter(|pending| pending.awaits.contains(id)) else {
-            continue;
-        };
-        pending.awaited_failure =
-            format!("the release of {} in the same deploy was replaced", old.spec.annotations.name);
-        draft.put_service(other);
-    }
-}
-
 /// True if the spec requests the pending release again. Each deploy of a stack has another number in its labels. Other labels
 /// may restrict a port, and would be lost if the release failed, unless the service has never run.
-fn repeats(pending: &PendingRelease, spec: &ServiceSpec) -> bool {
+fn repeats(pending: &PendingRelease, spec: &ServiceSpec, is_first: bool) -> bool {
     let rest = |of: &ServiceSpec| {
         let mut rest = ServiceSpec { mode: spec.mode, ..without_sent(of) };
-        rest.annotations.labels.retain(|name, _| !pending.is_first && !name.starts_with("swarmd.stack."));
+        rest.annotations.labels.retain(|name, _| !is_first && !name.starts_with("swarmd.stack."));
         rest
     };
     rest(spec) == rest(&pending.spec)
@@ -149,14 +105,14 @@ fn repeats(pending: &PendingRelease, spec: &ServiceSpec) -> bool {
 
 /// Handles a user's rollback. Returns true if that is all: it has cancelled a pending release, or returns to a release
 /// whose step was undone and must run again.
-pub(crate) fn defer_rollback(service: &mut Service, now: Timestamp) -> bool {
+pub(crate) fn defer_rollback(draft: &Draft, service: &mut Service) -> bool {
     let is_cancelled = |pending: &PendingRelease| pending.run.state == RunState::Cancelled;
-    if service.pending.as_deref().is_some_and(|pending| pending.is_first || !is_cancelled(pending)) {
-        abandon(service, RunState::Cancelled, "the release was cancelled by a rollback".into(), now);
+    if service.is_unreleased() || service.pending().is_some_and(|pending| !is_cancelled(pending)) {
+        abandon(service, RunState::Cancelled, "the release was cancelled by a rollback".into(), draft.now());
         return true;
     }
-    service.pending = None;
-    let (Some(previous), Some(migration)) = (service.rollback_spec(), &service.migration) else {
+    service.releases.drop_next(Event::RolledBack);
+    let (Some(previous), Some(migration)) = (service.rollback_spec(), &service.releases.migration) else {
         return false;
     };
     let is_undone = migration.undo.as_ref().is_some_and(|run| run.state != RunState::Waiting);
@@ -164,22 +120,24 @@ pub(crate) fn defer_rollback(service: &mut Service, now: Timestamp) -> bool {
         return false;
     }
     let spec = ServiceSpec { pre_deploy: migration.spec.pre_deploy.clone(), ..ServiceSpec::clone(previous) };
-    service.pending = Some(waiting(spec, false, true, now));
+    release::request(draft, service, spec, Awaits::OwnStep);
     true
 }
 
 /// Records a rollback from the template with the number `from`; `service` has its new spec and status already.
 pub(crate) fn note_rollback(service: &mut Service, from: u64, now: Timestamp) {
     let is_same_template = service.spec_version == from;
-    let Some(migration) = service.migration.as_deref_mut().filter(|_| !is_same_template) else { return };
+    let Some(migration) = service.releases.migration.as_deref_mut().filter(|_| !is_same_template) else {
+        return;
+    };
     if migration.is_rolled_back && migration.spec.task == service.spec.task {
         // The release is back before its step was undone.
         (migration.is_rolled_back, migration.undo) = (false, None);
         migration.spec_version = service.spec_version;
     } else if !migration.is_rolled_back && migration.spec_version == from {
         request_undo(migration, now);
-        if let (Some(note), Some(status)) = (service.migration_note(), &mut service.update_status) {
-            status.message = format!("{}; {note}", status.message);
+        if let (Some(note), Some(update)) = (service.migration_note(), &mut service.releases.current.update) {
+            update.message = format!("{}; {note}", update.message);
         }
     }
 }
@@ -199,15 +157,21 @@ fn migration_of(pending: &PendingRelease, spec_version: u64) -> Option<Box<Migra
     })
 }
 
-/// Ends a pending release without effect. If its step has succeeded, `on_rollback` is due.
+/// Makes `on_rollback` due if the step of the pending release has succeeded. Returns the end of that step.
+pub(crate) fn undo_step(service: &mut Service, now: Timestamp) -> Option<Timestamp> {
+    let mut migration = migration_of(service.pending()?, 0)?;
+    request_undo(&mut migration, now);
+    Some(service.releases.migration.insert(migration).at)
+}
+
+/// Ends a pending release without effect.
 pub(crate) fn abandon(service: &mut Service, state: RunState, mut message: String, now: Timestamp) {
-    let Some(pending) = &mut service.pending else { return };
-    if let Some(mut migration) = migration_of(pending, 0) {
-        message = format!("{message}; the pre-deploy step has migrated the data at {}", migration.at);
-        request_undo(&mut migration, now);
-        service.migration = Some(migration);
+    if let Some(at) = undo_step(service, now) {
+        message = format!("{message}; the pre-deploy step has migrated the data at {at}");
     }
-    pending.run = Run { state, task: pending.run.task, since: now, message };
+    if let Some(pending) = &mut service.releases.next {
+        pending.run = Run { state, task: pending.run.task, since: now, message };
+    }
 }
 
 /// Lets a template of the service refer to the versions of its secrets and configs that were created since its admission.
@@ -247,9 +211,9 @@ pub(crate) fn release(draft: &mut Draft, service: &Service) -> Result<(), Denied
 
 fn released(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
     let mut service = service.clone();
-    let Some(mut pending) = service.pending.take() else { return Ok(service) };
+    let Some(mut pending) = service.releases.next.take() else { return Ok(service) };
     crate::stack::removal::make_way(draft, &pending.spec)?;
-    if pending.is_first {
+    if service.is_unreleased() {
         // It has its spec already, except for ports and domains that another service had.
         let lacks_domain =
             pending.spec.domains.iter().any(|one| !one.is_from_label && !service.spec.domains.contains(one));
@@ -257,25 +221,23 @@ fn released(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
             admission::admit(draft, &service.id, &mut pending.spec)?;
             service.spec = pending.spec;
         }
-        hold_from(&mut service, Timestamp::ZERO);
+        release::put_first(&mut service, pending.id, pending.deploy);
         return Ok(service);
     }
     refresh_data(draft, &service, Arc::make_mut(&mut pending.spec.task))?;
     admission::admit(draft, &service.id, &mut pending.spec)?;
-    let had_failed = is_paused_or_rolled_back(service.update_status.as_ref());
+    let had_failed = is_paused_or_rolled_back(&service);
     let version = service.spec_version;
-    replace_spec(draft, &mut service, pending.spec.clone(), draft.now());
-    // A step has waited for the dependencies already.
-    change::join_deploy(
-        &mut service,
-        version,
-        if pending.has_step { Timestamp::ZERO } else { pending.run.since },
-    );
+    replace_spec(draft, &mut service, pending.spec.clone(), Some(&pending));
+    if change::is_deployed(&service, version) {
+        // A step has waited for the dependencies already.
+        service.releases.current.dependencies = pending.dependencies.take().filter(|_| !pending.has_step);
+    }
     if had_failed {
-        service.update_status = None;
+        service.releases.current.set_status(None);
     }
     if let Some(migration) = migration_of(&pending, service.spec_version) {
-        service.migration = Some(migration);
+        service.releases.migration = Some(migration);
     }
     Ok(service)
 }
@@ -287,7 +249,7 @@ fn released(draft: &mut Draft, service: &Service) -> Result<Service, Denied> {
 /// Fails if the transaction has taken something from a service that it needs until then.
 pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<(), Denied> {
     let has_step = |id: &ServiceId| {
-        let pending = draft.service(id).and_then(|service| service.pending.as_deref());
+        let pending = draft.service(id).and_then(|service| service.pending());
         pending.is_some_and(|pending| pending.has_step && pending.is_open())
     };
     let steps: Vec<ServiceId> = changed.iter().copied().filter(has_step).collect();
@@ -300,7 +262,7 @@ pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<()
         let own = needed.contains(id).then(|| dependencies(draft, id));
         let is_awaited =
             |other: &ServiceId| other != id && own.as_ref().is_none_or(|own| own.contains(other));
-        let awaits: Vec<ServiceId> = steps.iter().copied().filter(is_awaited).collect();
+        let awaits = steps_of(draft, steps.iter().copied().filter(is_awaited));
         if !awaits.is_empty() {
             deferred.extend(awaiting(draft, id, awaits)?);
         }
@@ -311,9 +273,15 @@ pub(crate) fn join_deploy(draft: &mut Draft, changed: &[ServiceId]) -> Result<()
     Ok(())
 }
 
+/// Returns the steps of the pending releases of these services.
+pub(crate) fn steps_of(view: &View, services: impl Iterator<Item = ServiceId>) -> Vec<AwaitedStep> {
+    let release = |id: &ServiceId| Some(view.service(id)?.pending()?.id);
+    services.map(|service| AwaitedStep { service, release: release(&service) }).collect()
+}
+
 /// Returns the service with its change of this transaction as a release that awaits other steps; none if it is new and
 /// has no step, or has not changed.
-fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<ServiceId>) -> Result<Option<Service>, Denied> {
+fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<AwaitedStep>) -> Result<Option<Service>, Denied> {
     let Some(mut service) = draft.service(id).map(|service| Service::clone(service)) else { return Ok(None) };
     if !service.has_open_release() {
         let before = draft.base().service(id).map(|before| Service::clone(before));
@@ -326,10 +294,11 @@ fn awaiting(draft: &mut Draft, id: &ServiceId, awaits: Vec<ServiceId>) -> Result
                 before.spec.annotations.name
             ))
         })?;
-        let pending = Some(waiting(service.spec, false, false, draft.now()));
-        service = Service { pending, migration: service.migration, ..before };
+        let changed = std::mem::replace(&mut service, before);
+        service.releases.migration = changed.releases.migration;
+        release::request(draft, &mut service, changed.spec, Awaits::OtherSteps);
     }
-    if let Some(pending) = &mut service.pending {
+    if let Some(pending) = &mut service.releases.next {
         pending.awaits = awaits;
     }
     Ok(Some(service))

@@ -12,7 +12,7 @@ use swarm_types::service::{Service, UpdateState};
 use crate::store::View;
 
 fn pending_run(service: &Service) -> Option<&Run> {
-    service.pending.as_ref().map(|pending| &pending.run)
+    service.pending().map(|pending| &pending.run)
 }
 
 fn failed_undo(service: &Service) -> Option<&Run> {
@@ -26,7 +26,7 @@ pub(crate) fn rollout(view: &View, service: &Service) -> Option<Rollout> {
     if is_undoing || is_undo_next || service.has_open_release() {
         return Some(Rollout::InProgress);
     }
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     let (task, message) = match (pending_run(service), failed_undo(service)) {
         (Some(run), Some(undo)) => (undo.task, format!("{}; {}", run.message, undo.message)),
         (Some(run), None) => (run.task, run.message.clone()),
@@ -58,7 +58,7 @@ pub(crate) fn changes(old: &Service, new: &Service) -> Vec<(String, String)> {
 
 /// Returns the text of the alert about a failed step. Services that only waited for it have none.
 pub(crate) fn failure(service: &Service) -> Option<String> {
-    let step = service.pending.as_deref().filter(|pending| pending.run.state == RunState::Failed);
+    let step = service.pending().filter(|pending| pending.run.state == RunState::Failed);
     let step = step.filter(|pending| pending.has_step);
     let step = step.map(|pending| format!("its release has not taken effect: {}", pending.run.message));
     failed_undo(service).and_then(|_| service.migration_note()).or(step)

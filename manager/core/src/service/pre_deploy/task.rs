@@ -170,7 +170,7 @@ pub(super) fn stop_obsolete(plan: &mut Plan, id: &ServiceId) -> bool {
     for task in tasks {
         let is_its_run = |run: &Run| run.task == task.id && run.state == RunState::Running;
         let is_needed = |service: &Service| {
-            service.pending.as_ref().is_some_and(|pending| is_its_run(&pending.run))
+            service.pending().is_some_and(|pending| is_its_run(&pending.run))
                 || service.undo_run().is_some_and(is_its_run)
         };
         let (desired, reason) = match owner(plan, &task) {

@@ -131,7 +131,7 @@ fn a_failure_changes_no_service_of_the_deploy() {
     for old in &before {
         let name = &old.spec.annotations.name;
         let new = stored(&world, name);
-        assert_eq!((&new.spec, &new.previous_spec), (&old.spec, &old.previous_spec));
+        assert_eq!((&new.spec, new.previous_spec()), (&old.spec, old.previous_spec()));
         assert_eq!(running(&world, name, "web:1"), 2);
         assert!(result(&world, name).starts_with("pre_deploy: "), "{}", result(&world, name));
         assert_eq!(report::failure(&new).is_some(), name == "web", "one alert");
@@ -236,12 +236,13 @@ fn on_rollback_does_not_follow_the_step_of_a_later_release() {
     deploy(&mut world, vec![web("web:2")]).unwrap();
     end_step(&mut world, TaskState::Complete);
     let mut service = Service::clone(&stored(&world, "web"));
-    service.migration.as_mut().unwrap().undo = Some(Run::default());
+    service.releases.migration.as_mut().unwrap().undo = Some(Run::default());
     for (state, is_due) in
         [(RunState::Succeeded, false), (RunState::Waiting, false), (RunState::Failed, true)]
     {
         let run = Run { state, ..Run::default() };
-        service.pending = Some(Box::new(PendingRelease { has_step: true, run, ..PendingRelease::default() }));
+        service.releases.next =
+            Some(Box::new(PendingRelease { has_step: true, run, ..PendingRelease::default() }));
         assert_eq!(is_undo_due(&world.view(), &service), is_due, "{state:?}");
     }
 }
@@ -254,7 +255,7 @@ fn a_first_release_that_has_failed_is_no_previous_spec() {
     deploy(&mut world, vec![web("web:1")]).unwrap();
     end_step(&mut world, TaskState::Complete);
     assert_eq!(running(&world, "web", "web:1"), 2);
-    assert_eq!(stored(&world, "web").previous_spec, None);
+    assert_eq!(stored(&world, "web").previous_spec(), None);
 }
 
 #[test]
@@ -292,7 +293,7 @@ fn a_failure_in_the_deploy_counts_after_its_service_is_changed_again() {
     world.set_task(&step, TaskState::Failed);
     world.settle_now();
     deploy(&mut world, vec![plain("api", "api:1")]).unwrap();
-    assert_eq!(stored(&world, "api").pending, None);
+    assert_eq!(stored(&world, "api").pending(), None);
     assert_eq!(end_step(&mut world, TaskState::Complete), "web.pre-deploy web:2 up");
     assert_eq!(running(&world, "web", "web:1"), 2);
     assert_eq!(end_step(&mut world, TaskState::Complete), "web.on-rollback web:2 down");

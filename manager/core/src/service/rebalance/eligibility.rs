@@ -25,7 +25,7 @@ use crate::volume::anonymous;
 pub(super) fn obstacle(view: &View, service: &Service) -> Option<&'static str> {
     let (spec, task) = (&service.spec, &service.spec.task);
     let Mode::Replicated { replicas } = spec.mode else { return Some("it is not a replicated service") };
-    let state = service.update_status.as_ref().map(|status| status.state);
+    let state = service.update_state();
     let is_updating = matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted));
     if task.container.mounts.iter().any(|mount| is_local(view, mount)) {
         Some("it has a local volume or a bind mount")

@@ -6,6 +6,7 @@ use swarm_types::id::{IdSource, Seed};
 use swarm_types::job::schedule::JobSchedule;
 use swarm_types::node::Availability;
 use swarm_types::service::pre_deploy::{PreDeploy, RunState};
+use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Dependency, Mode, ServiceSpec};
 use swarm_types::task::state::TaskState;
 use swarm_types::testing;
@@ -16,6 +17,7 @@ use crate::context::Context;
 use crate::control::apply::{Command, NamedNetworks, Safeguards, apply};
 use crate::control::history;
 use crate::control::service;
+use crate::service::rollout::{self, Since};
 use crate::store::Draft;
 use crate::testbed::{Loops, Testbed, runs};
 
@@ -31,7 +33,13 @@ pub(crate) fn command(world: &mut Testbed, run: impl FnOnce(&mut Draft)) {
 }
 
 pub(crate) fn deploy(world: &mut Testbed, specs: &[ServiceSpec]) {
-    command(world, |draft| {
+    submit(world, specs);
+    world.settle(MINUTE);
+}
+
+/// Does the same as [`deploy`], and lets no time pass.
+fn submit(world: &mut Testbed, specs: &[ServiceSpec]) {
+    world.change(|draft| {
         let commands = specs.iter().map(|spec| {
             let old = draft.service_by_name(&spec.annotations.name);
             let spec =
@@ -43,6 +51,7 @@ pub(crate) fn deploy(world: &mut Testbed, specs: &[ServiceSpec]) {
         });
         let (commands, now): (Vec<Command>, _) = (commands.collect(), draft.now());
         apply(draft, &commands, &mut Context { now, ids: &mut IdSource::new(Seed(now.0)) }).unwrap();
+        history::record(draft, &Default::default(), |_| 0);
     });
 }
 
@@ -145,7 +154,7 @@ fn scaling_forgets_neither_success_nor_failure() {
         scale(&mut world, "web", 0);
         set_image(&mut world, "web", image);
         scale(&mut world, "web", 2);
-        assert_eq!(stored(&world, "web").is_unproven, image == "bad");
+        assert_eq!(stored(&world, "web").is_unproven(), image == "bad");
     }
     roll_back(&mut world, "web");
     assert_eq!(serves(&world), "v2 v2");
@@ -172,37 +181,43 @@ fn a_release_that_is_replaced_by_hand_fails_those_that_awaited_its_step() {
     set_image(&mut world, "web", "v1.1");
     let worker = stored(&world, "worker");
     assert_eq!(world.running(&worker.id, "v1"), 1);
-    assert_eq!(worker.pending.as_ref().unwrap().run.state, RunState::Failed);
+    assert_eq!(worker.pending().unwrap().run.state, RunState::Failed);
+}
+
+#[test]
+fn a_release_that_awaits_a_running_step_has_not_failed() {
+    let mut world = world(TWO);
+    let worker = |image| testing::service("worker").image(image).build();
+    deploy(&mut world, &[worker("v1")]);
+    let pre_deploy = Some(Box::new(PreDeploy::new(vec!["migrate".into()])));
+    submit(&mut world, &[ServiceSpec { pre_deploy, ..web("v2", TWO) }, worker("v2")]);
+    let result = |world: &Testbed| {
+        let worker = stored(world, "worker");
+        rollout::read(&world.view(), &worker, Since::change_of(&worker), world.now).0
+    };
+    assert_eq!(result(&world), Rollout::InProgress);
+    world.settle(MINUTE);
+    assert_eq!(result(&world), Rollout::InProgress);
 }
 
 #[test]
 fn the_updates_of_an_older_manager_continue() {
-    for has_flag in [false, true] {
-        let mut world = world(TWO);
-        deploy(&mut world, &[db("bad"), web("v2", TWO)]);
-        for old in world.view().services() {
-            world.change(|draft| {
-                let (release_number, previous_release_number) = (0, 0);
-                draft.put_service(Service {
-                    release: None,
-                    is_unproven: has_flag,
-                    release_number,
-                    previous_release_number,
-                    ..Service::clone(old)
-                });
-            });
-        }
-        world.loops = Loops::restore(&world.view());
-        for task in world.view().tasks().filter(|task| runs(task)) {
-            world.set_task(task, TaskState::Failed);
-        }
-        world.settle(MINUTE);
-        scale(&mut world, "web", 3);
-        roll_back(&mut world, "db");
-        assert_eq!(serves(&world), "v1 v1 v1");
-        deploy(&mut world, &[web("v2", TWO)]);
-        assert_eq!(serves(&world), "v2 v2");
+    let mut world = world(TWO);
+    deploy(&mut world, &[db("bad"), web("v2", TWO)]);
+    let mut old = Service::clone(&stored(&world, "web"));
+    old.releases.current.dependencies.as_mut().unwrap().needs = None;
+    (old.releases.current.number, old.releases.previous.as_mut().unwrap().number) = (0, 0);
+    world.change(|draft| assert!(draft.put_service(old)));
+    world.loops = Loops::restore(&world.view());
+    for task in world.view().tasks().filter(|task| runs(task)) {
+        world.set_task(task, TaskState::Failed);
     }
+    world.settle(MINUTE);
+    scale(&mut world, "web", 3);
+    roll_back(&mut world, "db");
+    assert_eq!(serves(&world), "v1 v1 v1");
+    deploy(&mut world, &[web("v2", TWO)]);
+    assert_eq!(serves(&world), "v2 v2");
 }
 
 /// Ends the running tasks of `web`, and lets a minute pass.
@@ -283,7 +298,7 @@ fn a_template_that_returns_gets_its_number_again() {
     let mut world = world(TWO);
     let numbers = |world: &Testbed| {
         let web = stored(world, "web");
-        (web.release_number, web.previous_release_number)
+        (web.releases.current.number, web.releases.previous.as_ref().unwrap().number)
     };
     set_image(&mut world, "web", "v2");
     scale(&mut world, "web", 3);

@@ -9,17 +9,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_types::id::{ServiceId, TaskId};
+use swarm_types::service::gate::AwaitedStep;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::rollout::{Cause, Rollout, RolloutFailure};
-use swarm_types::service::{Service, ServiceSpec, UpdateState};
+use swarm_types::service::{Service, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::policy::FailureAction;
 use swarm_types::task::reason::TaskReason;
 use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
-use super::{Since, is_open, of_tasks, stored};
-use crate::service::dependency;
+use super::{Since, of_tasks, open_update, stored};
+use crate::service::dependency::{self, Awaited};
 use crate::service::template;
 use crate::service::update::Progress;
 use crate::store::View;
@@ -49,32 +50,23 @@ impl Search<'_> {
     /// Returns the reason why the service waits in vain, and the task that shows it.
     fn cause(&mut self, service: &Service) -> Option<(String, TaskId)> {
         self.path.push(service.id);
-        let writers = service.earlier_writers.iter();
-        let writers =
-            writers.filter_map(|one| Some((self.view.service(&one.service)?, template::waits_for(one))));
-        let found =
-            awaited(self.view, service, self.now).into_iter().chain(writers).find_map(|(other, words)| {
-                let waits = format!("{} {words}", service.spec.annotations.name);
-                if self.path.contains(&other.id) {
-                    return Some((
-                        format!("{waits}: remove one dependency of this cycle"),
-                        TaskId::default(),
-                    ));
-                }
-                if let Some(how) = waits_since(service).and_then(|since| dependency::withdrawal(other, since))
-                {
-                    return Some((
-                        format!("{waits}, but {} {how}", other.spec.annotations.name),
-                        TaskId::default(),
-                    ));
-                }
-                if !self.seen.insert(other.id) {
-                    return None;
-                }
-                let indirect = self.cause(other).map(|(why, task)| (format!("{waits}, and {why}"), task));
-                indirect
-                    .or_else(|| self.obstacle(other).map(|(why, task)| (format!("{waits}, but {why}"), task)))
-            });
+        let found = closed_gates(self.view, service, self.now).into_iter().find_map(|gate| {
+            let (other, waits) = (gate.service, format!("{} {}", service.spec.annotations.name, gate.words));
+            if self.path.contains(&other.id) {
+                return Some((format!("{waits}: remove one dependency of this cycle"), TaskId::default()));
+            }
+            if let Some(how) = gate.withdrawal {
+                return Some((
+                    format!("{waits}, but {} {how}", other.spec.annotations.name),
+                    TaskId::default(),
+                ));
+            }
+            if !self.seen.insert(other.id) {
+                return None;
+            }
+            let indirect = self.cause(other).map(|(why, task)| (format!("{waits}, and {why}"), task));
+            indirect.or_else(|| self.obstacle(other).map(|(why, task)| (format!("{waits}, but {why}"), task)))
+        });
         self.path.pop();
         found
     }
@@ -110,8 +102,7 @@ impl Search<'_> {
 /// True if the next failure of a task pauses the update or rolls it back. Its old tasks may count as ready then.
 fn is_about_to_stop(service: &Service, failure: &RolloutFailure) -> bool {
     let policy = &service.spec.update;
-    let is_updating =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
+    let is_updating = service.update_state() == Some(UpdateState::Updating);
     let is_repeated = failure.cause == Cause::TasksFail && failure.attempts > 1;
     is_updating
         && is_repeated
@@ -119,38 +110,54 @@ fn is_about_to_stop(service: &Service, failure: &RolloutFailure) -> bool {
         && policy.max_failure_permille == 0
 }
 
-/// Returns the time of the change that waits, if one does.
-fn waits_since(service: &Service) -> Option<Timestamp> {
-    let pending = service.pending.as_deref().filter(|pending| pending.is_open());
-    pending.map(|pending| pending.run.since).or(service.held_since())
+/// A service that holds back the change of another one.
+struct Gate<'a> {
+    service: &'a Service,
+    /// Text about the wait, which follows the name of the waiting service.
+    words: String,
+    /// How the service has lost the release that is needed.
+    withdrawal: Option<String>,
 }
 
-/// Returns the services that hold back the change of this one, each with the text about the wait.
-fn awaited<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<(&'a Arc<Service>, String)> {
-    let Some(since) = waits_since(service) else { return Vec::new() };
-    let of = |spec: &'a ServiceSpec| {
-        dependency::open(view, service, spec, since)
-            .filter_map(|open| Some((view.service_by_name(&open.service)?, dependency::words(open))))
+fn closed_gates<'a>(view: &'a View, service: &'a Service, now: Timestamp) -> Vec<Gate<'a>> {
+    let gate = |id, words| Some(Gate { service: view.service(id)?, words, withdrawal: None });
+    let of = |spec, dependencies| {
+        let gate = |open: Awaited<'a>| Gate {
+            service: open.service,
+            words: open.words(),
+            withdrawal: open.withdrawal(),
+        };
+        Vec::from_iter(dependency::open(view, spec, dependencies).map(gate))
     };
-    if let Some(pending) = service.pending.as_deref().filter(|pending| pending.is_open()) {
-        let is_due = pending.has_step && pending.run.state == RunState::Waiting;
-        let steps = pending.awaits.iter().filter_map(|id| view.service(id)).filter(|other| {
-            other.pending.as_ref().is_some_and(|theirs| theirs.run.state == RunState::Waiting)
-        });
-        let steps = steps.map(|other| {
-            (other, format!("waits for the pre-deploy step of {}", other.spec.annotations.name))
-        });
-        return if is_due { of(&pending.spec).collect() } else { steps.collect() };
-    }
-    let update = service.update_status.as_ref().filter(|status| is_open(Some(status)));
+    let step = |step: &'a AwaitedStep| {
+        let other = view.service(&step.service)?;
+        other.pending().filter(|theirs| theirs.run.state == RunState::Waiting)?;
+        gate(&step.service, format!("waits for the pre-deploy step of {}", other.spec.annotations.name))
+    };
+    let current = &service.releases.current;
+    let mut gates = match service.pending().filter(|next| next.is_open()) {
+        Some(next) if next.has_step && next.run.state == RunState::Waiting => {
+            of(&next.spec, next.dependencies.as_ref())
+        }
+        Some(next) => next.awaits.iter().filter_map(step).collect(),
+        None if service.is_held() && has_tasks_to_start(view, service, now) => {
+            of(&service.spec, current.dependencies.as_ref())
+        }
+        None => Vec::new(),
+    };
+    gates.extend(
+        current.writers.iter().filter_map(|writer| gate(&writer.service, template::waits_for(writer))),
+    );
+    gates
+}
+
+fn has_tasks_to_start(view: &View, service: &Service, now: Timestamp) -> bool {
     let is_held = |task: &Arc<Task>| {
         task.is_wanted()
             && task.status.state == TaskState::Pending
             && task.status.reason == TaskReason::WaitsForService
     };
-    let waits = of(&service.spec).next().is_some()
-        && (view.tasks_of_service(&service.id).any(is_held)
-            || update
-                .is_some_and(|status| Progress::read(view, service, status.started_at, now).has_outdated()));
-    if waits { of(&service.spec).collect() } else { Vec::new() }
+    let update = open_update(service);
+    view.tasks_of_service(&service.id).any(is_held)
+        || update.is_some_and(|status| Progress::read(view, service, status.started_at, now).has_outdated())
 }

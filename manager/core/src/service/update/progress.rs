@@ -78,7 +78,7 @@ impl Progress {
             progress.deferred = progress.outdated.extract_if(.., recovers).count();
         }
         // Slots in which the new template has failed come last, and before them those that are known to work.
-        let previous = service.previous_spec.as_ref().map(|spec| &spec.task);
+        let previous = service.previous_spec().map(|spec| &spec.task);
         progress.outdated.sort_by_cached_key(|slot| {
             let failed_at = slot.failed.as_ref().map(|task| task.status.applied_at);
             (slot.urgency, failed_at, !slot.is_broken, previous == Some(&slot.old.spec))
@@ -162,7 +162,7 @@ impl Progress {
 
 /// Returns the phase of the trial, if one is open.
 pub fn trial_phase(view: &View, service: &Service, now: Timestamp) -> Option<TrialPhase> {
-    let status = service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
+    let status = service.update_status().filter(|status| status.state == UpdateState::Updating)?;
     if !is_on_trial(view, service) {
         return None;
     }

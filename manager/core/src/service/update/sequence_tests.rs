@@ -274,7 +274,7 @@ impl Run {
     }
 
     fn is_completed(&self) -> bool {
-        self.service().update_status.as_ref().is_some_and(|status| status.state == UpdateState::Completed)
+        self.service().update_state() == Some(UpdateState::Completed)
     }
 
     fn note_success(&mut self) {

@@ -1,12 +1,12 @@
 //! Status: how an update runs, ends, pauses or rolls back, as `service inspect` shows it.
 //!
 //! Reads:   a service, the progress of its update.
-//! Writes:  Service.update_status, Release.trial; on rollback Service.spec; the cause that withdraws new tasks.
+//! Writes:  the update and the phase of the current release; on rollback Service.spec; the cause that withdraws new tasks.
 //! Never:   decides whether an update has failed.
 //! Start:   [`running`], [`ended`], [`fail`].
 
 use swarm_types::meta::REVISION_LABEL;
-use swarm_types::service::release::{ReleaseFlags, Trial};
+use swarm_types::service::releases::Standing;
 use swarm_types::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use swarm_types::task::policy::FailureAction;
 use swarm_types::time::Timestamp;
@@ -19,20 +19,19 @@ use crate::control_loop::Wake;
 use crate::domain::access;
 use crate::plan::Plan;
 use crate::reason::Reason;
-use crate::service::change::Rollback;
-use crate::service::release::record;
+use crate::service::change::{Rollback, Target};
 use crate::slot;
 use crate::slot::Cause;
 use crate::slot::state::slot_of;
 use crate::store::Draft;
 
 pub(super) fn is_rollback(service: &Service) -> bool {
-    service.update_status.as_ref().is_some_and(|s| s.state == UpdateState::RollbackStarted)
+    service.update_state() == Some(UpdateState::RollbackStarted)
 }
 
 pub(super) fn running(service: &Service, started_at: Timestamp, waits: Option<String>) -> UpdateStatus {
-    match &service.update_status {
-        Some(status) if is_rollback(service) => status.clone(),
+    match service.update_status() {
+        Some(status) if is_rollback(service) => status,
         _ => UpdateStatus {
             state: UpdateState::Updating,
             started_at,
@@ -58,7 +57,7 @@ pub(super) fn ended(
             format!("{word}, but {kept} old tasks keep running because their replacements could not start")
         }
     };
-    let message = match service.migration.as_deref().filter(|migration| migration.is_rolled_back) {
+    let message = match service.releases.migration.as_deref().filter(|migration| migration.is_rolled_back) {
         Some(migration) if is_rollback(service) => {
             format!("{message}; the pre-deploy step has migrated the data at {}", migration.at)
         }
@@ -80,11 +79,13 @@ fn reason(state: UpdateState) -> Reason {
 }
 
 pub(super) fn put_status(plan: &mut Plan, service: &Service, status: UpdateStatus) {
-    if service.update_status.as_ref() == Some(&status) {
+    if service.update_status().as_ref() == Some(&status) {
         return;
     }
     let why = reason(status.state);
-    record::put(plan, Service { update_status: Some(status), ..service.clone() }, why);
+    let mut service = service.clone();
+    service.releases.current.set_status(Some(status));
+    plan.put_service(service, why);
 }
 
 /// Pauses the update, or begins a rollback if that is requested and possible.
@@ -98,8 +99,10 @@ pub(super) fn fail(
 ) -> Next {
     let mut why = why.to_owned();
     let back = service.spec.update.failure_action == FailureAction::Rollback && !is_rollback(service);
-    if let (true, Some(previous)) = (back, service.rollback_spec()) {
-        let mut spec = previous.clone();
+    if let Some(good) =
+        service.releases.previous.as_ref().filter(|one| back && one.standing == Standing::Good)
+    {
+        let mut spec = good.spec.clone();
         // The number of replicas is not what failed, but that in the file of a stack belongs to its deploy.
         if spec.annotations.labels.get(REVISION_LABEL) == service.spec.annotations.labels.get(REVISION_LABEL)
         {
@@ -125,17 +128,20 @@ pub(super) fn fail(
         false => (UpdateState::Paused, "update"),
     };
     let message = format!("{word} paused due to {why}");
-    // This also applies to a template that worked before, such as that of a rollback.
-    let release = service.release.map(|release| ReleaseFlags { trial: Trial::Due, ..release });
-    let service = &Service { is_unproven: true, release, ..service.clone() };
     put_status(plan, service, UpdateStatus { state, started_at, completed_at: Timestamp::ZERO, message });
     None
 }
 
 fn roll_back(draft: &mut Draft, service: &Service, spec: ServiceSpec, why: &str) -> Result<(), Denied> {
-    begin_rollback(draft, service.clone(), spec, Rollback::Automatic(why))?;
+    begin_rollback(
+        draft,
+        service.clone(),
+        Target { spec, standing: Standing::Good },
+        Rollback::Automatic(why),
+    )?;
     // No caller gets these warnings as a response.
-    let opened_by_rollback = access::warnings(draft.base(), draft);
-    draft.put_service(Service { opened_by_rollback, ..get(draft, &service.id)? });
+    let mut rolled = get(draft, &service.id)?;
+    rolled.releases.current.opened = access::warnings(draft.base(), draft);
+    draft.put_service(rolled);
     Ok(())
 }

@@ -49,7 +49,7 @@ fn a_typo_in_the_image_stops_nothing() {
                     world.service(spec("typo"));
                     world.settle(MINUTE);
                     assert_eq!(running(&world, &id), before, "{action:?} {order:?}: {}", world.tasks(&id));
-                    let state = world.view().service(&id).unwrap().update_status.clone().unwrap().state;
+                    let state = world.view().service(&id).unwrap().update_status().unwrap().state;
                     let expected = match action {
                         FailureAction::Pause => UpdateState::Paused,
                         FailureAction::Rollback => UpdateState::RollbackCompleted,

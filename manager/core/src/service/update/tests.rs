@@ -141,7 +141,8 @@ fn slots_that_are_about_to_be_given_up_are_not_filled_anew() {
     let spec = once("b", 2);
     let stored = world.view().service(&id).unwrap().clone();
     let next = stored.spec_version + 1;
-    let service = Service { spec, spec_version: next, release_number: next, ..Service::clone(&stored) };
+    let mut service = Service { spec, spec_version: next, ..Service::clone(&stored) };
+    service.releases.current.number = next;
     let progress = Progress::read(&world.view(), &service, Timestamp(1), Timestamp(1));
     assert_eq!((progress.outdated.len(), progress.is_done()), (0, false));
     world.service(once("b", 2));

@@ -68,7 +68,7 @@ impl Web {
     }
 
     fn state(&self) -> UpdateState {
-        self.service().update_status.as_ref().unwrap().state
+        self.service().update_status().unwrap().state
     }
 
     fn result(&self) -> Rollout {
@@ -342,7 +342,7 @@ fn an_update_without_a_record_of_its_trial_ends_correctly() {
         web.release("new");
         web.wait(11);
         let mut service = Service::clone(&web.service());
-        service.release.as_mut().unwrap().trial = Trial::Due;
+        service.releases.current.note(phase::Event::Began(phase::Proof::Due));
         web.world.change(|draft| assert!(draft.put_service(service)));
         web.wait(0);
         if let Some(end) = end {

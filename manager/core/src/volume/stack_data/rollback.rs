@@ -2,7 +2,7 @@
 //!
 //! Reads:   the services, tasks and volumes of a stack.
 //! Writes:  what its commands write; Volume: `moving`, `deploy_snapshot`, the restored copy; Task.desired_state SHUTDOWN of
-//!          the undone release; Service.migration.
+//!          the undone release; the migration of a service.
 //! Never:   restores data: the leader calls the nodes between [`begin`] and [`finish`].
 //! Start:   [`begin`], [`open`].
 
@@ -170,7 +170,7 @@ fn stop_undone_tasks(draft: &mut Draft, stack: &str) {
 fn skip_on_rollback(draft: &mut Draft, stack: &str, taken_at: Timestamp) {
     for stored in services_of(draft, stack) {
         let mut service = Service::clone(&stored);
-        let Some(migration) = service.migration.as_deref_mut() else { continue };
+        let Some(migration) = service.releases.migration.as_deref_mut() else { continue };
         if !migration.is_rolled_back || migration.at < taken_at {
             continue;
         }
@@ -178,7 +178,7 @@ fn skip_on_rollback(draft: &mut Draft, stack: &str, taken_at: Timestamp) {
         migration.undo =
             Some(Run { state: RunState::Succeeded, since: draft.now(), message, ..Run::default() });
         let notes = stored.migration_note().zip(service.migration_note());
-        if let (Some((old, new)), Some(status)) = (notes, &mut service.update_status) {
+        if let (Some((old, new)), Some(status)) = (notes, &mut service.releases.current.update) {
             status.message = status.message.replace(&old, &new);
         }
         draft.put_service(service);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use swarm_manager_core::store::Event;
 use swarm_tests_sim::invariants::releases_agree;
 use swarm_types::id::ServiceId;
-use swarm_types::service::releases::{Phase, ReleaseId};
+use swarm_types::service::phase::Outcome;
+use swarm_types::service::releases::ReleaseId;
 use swarm_types::service::rollout::Rollout;
 use swarm_types::service::{Mode, Service, ServiceSpec};
 
@@ -45,9 +46,9 @@ impl Model {
     /// Decides as `swarmctl` does.
     fn exit(&self, service: &Service, release: ReleaseId) -> Option<Exit> {
         match service.result_of(release) {
-            Some(Phase::Good | Phase::Untried) => Some(Exit::Success),
-            Some(Phase::Superseded(_) | Phase::Undone) => Some(Exit::Replaced),
-            Some(_) => Some(Exit::Failure),
+            Some(Outcome::Good | Outcome::Untried) => Some(Exit::Success),
+            Some(Outcome::Superseded(_) | Outcome::Undone) => Some(Exit::Replaced),
+            Some(Outcome::Failed) => Some(Exit::Failure),
             None => match self.world.result(service) {
                 Rollout::InProgress => None,
                 Rollout::Succeeded => Some(Exit::Success),
@@ -60,7 +61,7 @@ impl Model {
         for event in events {
             let result = releases_agree::check(event);
             if result.is_err() {
-                self.check(false, &format!("the releases agree with the flags\n{result:?}"));
+                self.check(false, &format!("the log has the releases whole\n{result:?}"));
             }
         }
         let (view, mut waiting) = (self.world.view(), std::mem::take(&mut self.commands.waiting));

@@ -82,7 +82,7 @@ impl Model {
     }
 
     pub(super) fn is_step_running(&self) -> bool {
-        let pending = self.world.service("web").and_then(|web| web.pending.clone());
+        let pending = self.world.service("web").and_then(|web| web.pending().cloned());
         pending.is_some_and(|pending| pending.run.state == RunState::Running)
     }
 

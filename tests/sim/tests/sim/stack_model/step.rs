@@ -139,7 +139,7 @@ fn roll_back_stack(model: &mut Model) {
 }
 
 fn roll_back(model: &mut Model, name: &str) {
-    let is_pending = model.world.service(name).is_some_and(|service| service.pending.is_some());
+    let is_pending = model.world.service(name).is_some_and(|service| service.pending().is_some());
     if model.world.roll_back(name).is_ok() {
         model.seen.note_rollback(false);
         let has_worked = model.seen.worked.contains(&model.images()[name]);

@@ -98,7 +98,9 @@ fn the_user_can_undo_a_paused_update_but_not_a_finished_one_without_a_user_names
         world.deploy(false, spec("shop", "web", [])).unwrap();
         world.deploy(true, spec("shop", "web", [OWN[6]])).unwrap();
         let mut web = Service::clone(world.store.view().service_by_name("shop_web").unwrap());
-        web.update_status = Some(swarm_types::service::UpdateStatus { state, ..Default::default() });
+        web.releases
+            .current
+            .set_status(Some(swarm_types::service::UpdateStatus { state, ..Default::default() }));
         let pause = |draft: &mut Draft, _: &mut Context<'_>| {
             draft.put_service(web);
             Ok(())

@@ -88,7 +88,7 @@ impl Superseded {
     /// Returns none if all tasks are reached as the present spec says.
     fn read(view: &View, stored: &Service, former: &[Domain]) -> Option<Superseded> {
         let (templates, now) = (templates(view, stored), &stored.spec);
-        let previous = stored.previous_spec.as_deref().filter(|spec| templates.contains(&&spec.task));
+        let previous = stored.previous_spec().filter(|spec| templates.contains(&&spec.task));
         let earlier =
             || previous.into_iter().chain(stored.versions.iter().rev().map(|version| &version.spec));
         let specs = templates.iter().filter_map(|template| earlier().find(|spec| spec.task == **template));
