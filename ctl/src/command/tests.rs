@@ -462,6 +462,7 @@ async fn a_dry_run_of_a_rollback_has_the_spec_of_the_version() {
         spec,
         rollback: false,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: true,
     };
     let command =

@@ -147,6 +147,7 @@ pub(crate) async fn update(daemon: &Daemon, call: &mut Call, id: &str) -> Outcom
         spec: (!rollback).then(|| (&spec).into()),
         rollback,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: false,
     };
     let updated = daemon.control().update_service(request).await?.into_inner();

@@ -5,8 +5,8 @@
 //! Never:   chooses a node.
 //! Start:   [`update`].
 //!
-//! Files in reading order: `versions.rs`, `change.rs`, `consequence.rs`, `release.rs`, `template.rs`, `update.rs`, `rollout.rs`,
-//! `rotation.rs`, `gate.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates: `types/src/service.rs`.
+//! Files in reading order: `versions.rs`, `change.rs`, `way_back.rs`, `consequence.rs`, `release.rs`, `template.rs`, `update.rs`,
+//! `rollout.rs`, `rotation.rs`, `gate.rs`, `dependency.rs`, `pre_deploy.rs`, `rebalance.rs`. In other crates: `types/src/service.rs`.
 
 pub(crate) mod change;
 pub(crate) mod consequence;
@@ -20,3 +20,4 @@ pub(crate) mod rotation;
 pub(crate) mod template;
 pub mod update;
 pub mod versions;
+pub(crate) mod way_back;

@@ -6810,6 +6810,10 @@ pub struct UpdateServiceRequest {
     /// Only Apply accepts it.
     #[prost(uint64, tag = "1050")]
     pub rollback_to: u64,
+    /// With `rollback`: returns to the newest good release before the current one instead, which skips restarts. Changes
+    /// nothing if the last release is undone already.
+    #[prost(bool, tag = "1670")]
+    pub rollback_to_good: bool,
     /// Accepts that a mount with data is removed, or replaced by an empty one. Otherwise that fails with FAILED_PRECONDITION.
     #[prost(bool, tag = "1650")]
     pub start_empty: bool,

@@ -24,6 +24,8 @@ const UNSTAMPED: &[&str] = &[
     // They waive checks that an older leader does not make.
     "UpdateServiceRequest.start_empty",
     "RestoreVolumeRequest.separately",
+    // An older leader returns to the previous spec, as it always did.
+    "UpdateServiceRequest.rollback_to_good",
     // No default applies before the version has risen.
     "VolumeBackupPolicy.has_default_schedule",
     // Nodes report these in every version. An older leader drops them.

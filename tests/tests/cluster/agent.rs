@@ -272,6 +272,7 @@ async fn old_versions_and_doubtful_names_are_refused() {
             spec: Some(spec),
             rollback: false,
             rollback_to: 0,
+            rollback_to_good: false,
             start_empty: false,
         }
     };

@@ -103,6 +103,7 @@ async fn a_service_loses_its_network() {
         spec: Some(spec),
         rollback: false,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: false,
     };
     control.update_service(update).await.unwrap();

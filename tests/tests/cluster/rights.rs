@@ -385,6 +385,7 @@ async fn a_viewer_reads_no_credential() {
             spec,
             rollback: false,
             rollback_to: 0,
+            rollback_to_good: false,
             start_empty: false,
         };
         admin.update_service(request).await.map_err(|e| e.to_string())?;

@@ -206,7 +206,7 @@ fn runs(service: &Service, tasks: &[Task]) -> bool {
 }
 
 fn is_rolled_back(result: &Result<String, String>) -> bool {
-    result.as_ref().is_err_and(|text| text.contains("was already rolled back"))
+    result.as_ref().is_ok_and(|text| text.contains("was already rolled back"))
 }
 
 /// Deploys one file over another. Returns what has become of the second one.
@@ -237,7 +237,7 @@ async fn try_pair(cluster: &Cluster, seed: u64) -> &'static str {
             stack.expect(again.is_err(), "a broken file fails again");
         }
         let undone = stack.roll_back().await;
-        stack.expect(undone.is_ok() || is_rolled_back(&undone), "a broken deploy is rolled back");
+        stack.expect(undone.is_ok(), "a broken deploy is rolled back");
         stack.expect_services(&before, "the rollback of a broken file gives the first one").await;
         stack.expect_exact_export().await;
         "restored"
@@ -262,7 +262,8 @@ async fn undo_and_compare(stack: &mut Stack<'_>, before: &Services, b: &str) {
         stack.expect_services(before, "the rollback gives the first file").await;
         stack.expect_exact_export().await;
         let twice = stack.roll_back().await;
-        stack.expect(is_rolled_back(&twice), "a second rollback is refused");
+        stack.expect(is_rolled_back(&twice), "a second rollback finds it done");
+        stack.expect_services(before, "a second rollback changes nothing").await;
     }
     stack.remove().await;
     let alone = stack.deploy(b, "--prune").await;
@@ -317,7 +318,7 @@ async fn a_rollback_never_undoes_the_deploy_before_the_last() {
     let after_user = stack.roll_back().await;
     stack.deploy(&shop("broken:1", "four", ""), "--prune").await.unwrap_err();
     let after_managers = stack.roll_back().await;
-    stack.expect(is_rolled_back(&after_user) && is_rolled_back(&after_managers), "both are refused");
+    stack.expect(is_rolled_back(&after_user) && is_rolled_back(&after_managers), "both find it done");
     stack.expect_services(&good, "the third file still runs").await;
 }
 

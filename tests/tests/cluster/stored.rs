@@ -427,6 +427,7 @@ async fn old_tokens_and_certificates_open_it(cluster: &mut Cluster, recorded: &R
         spec: Some(spec),
         rollback: false,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: false,
     };
     control.update_service(change).await.unwrap();

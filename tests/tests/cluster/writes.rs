@@ -249,6 +249,7 @@ async fn a_leader_without_a_quorum_neither_rejects_nor_confirms_a_command() {
         spec,
         rollback: false,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: false,
     };
     cluster.host_mut(&follower).kill().await;
@@ -291,6 +292,7 @@ async fn followers_answer_for_the_leader() {
         spec: Some(spec),
         rollback: false,
         rollback_to: 0,
+        rollback_to_good: false,
         start_empty: false,
     };
     control.update_service(update).await.unwrap();

@@ -65,7 +65,8 @@ fn stack_is_deployed_changed_and_removed() {
     // A rollback restores the removed service with its network, secret and config.
     hosts.ok("m1", "stack rollback shop");
     assert_eq!(hosts.ok("m1", "stack services -q shop").lines().count(), 3);
-    hosts.refused("m1", "stack rollback shop", "nothing to roll back");
+    let again = hosts.ctl("m1", "stack rollback shop");
+    assert!(again.code == 0 && again.err.contains("already rolled back"), "{again}");
     // `stack rm` removes everything, and the stack can be deployed again at once.
     hosts.ok("m1", "stack rm shop");
     assert!(!hosts.ok("m1", "network ls").contains("shop_"));

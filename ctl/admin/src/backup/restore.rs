@@ -84,6 +84,7 @@ async fn service(args: &Args, contents: &Contents, client: &Client) -> Outcome {
                 spec: Some(spec),
                 rollback: false,
                 rollback_to: 0,
+                rollback_to_good: false,
                 start_empty: false,
             };
             let warnings = match with_safeguards(Change::UpdateService(request.clone()), &name, saved) {

@@ -91,6 +91,7 @@ impl Progress {
                 let word = if is_rollback { "rollback" } else { "update" };
                 What::Paused { word, message: failure.message.clone() }
             }
+            Cause::RolledBack if self.wait.rollback => return Verdict::Converged,
             Cause::RolledBack => What::RolledBack { image: service.spec.task.container.image.clone() },
             Cause::TasksFail => What::Failed { times },
             Cause::TasksEnd => What::Completed { times },

@@ -54,9 +54,9 @@ pub(super) async fn find(client: &Client, reference: &str, number: u64) -> Outco
 }
 
 /// Returns the version to which a rollback of the service `before` has returned, if it has taken back a release that had not
-/// worked. None also if the history cannot be read: the rollback has begun.
+/// worked, or has skipped restarts. None also if the history cannot be read: the rollback has begun.
 pub(super) async fn skipped_to(client: &Client, before: &Service, target: &ServiceSpec) -> Option<u64> {
-    if !before.is_unproven() {
+    if !before.is_unproven() && before.previous_spec().is_some_and(|previous| previous.task == target.task) {
         return None;
     }
     let (_, entries) = list(client, before.id.as_str()).await.ok()?;

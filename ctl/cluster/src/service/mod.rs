@@ -50,7 +50,7 @@ pub enum ServiceCommand {
     Rebalance(rebalance::Args),
     /// List the versions of a service, with user, machine and changes
     History(history::Args),
-    /// Undo the last change of a service
+    /// Undo the last change of a service, not counting restarts
     Rollback(update::RollbackArgs),
     /// Run a job now and wait for it to finish
     Run(run::Args),
@@ -121,6 +121,7 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
         spec: Some((&service.spec).into()),
         rollback: matches!(change, Change::Rollback),
         rollback_to: 0,
+        rollback_to_good: matches!(change, Change::Rollback),
         start_empty: matches!(change, Change::EditMounts(_)),
     };
     Ok(dry_run::apply(vec![cluster_change::Change::UpdateService(request)]))
@@ -130,6 +131,8 @@ async fn dry_command(client: &Client, reference: &str, change: Change<'_>) -> Ou
 pub struct Changed {
     /// The service before it.
     pub before: Service,
+    /// The service after it; none if it was removed at once.
+    pub after: Option<Service>,
     /// Release that is in progress after it.
     pub release: Option<ReleaseId>,
 }
@@ -161,13 +164,15 @@ pub async fn change(client: &Client, reference: &str, change: Change<'_>) -> Out
             spec: Some((&spec).into()),
             rollback: matches!(change, Change::Rollback),
             rollback_to: 0,
+            rollback_to_good: matches!(change, Change::Rollback),
             start_empty: matches!(change, Change::EditMounts(_)),
         };
         match client.control().update_service(request).await.map_err(Failure::from) {
             Ok(answer) => {
                 let answer = answer.into_inner();
                 client.warnings.print(&answer.warnings);
-                return Ok(Changed { before, release: release_id(answer.release) });
+                let after = answer.service.map(Service::try_from).transpose()?;
+                return Ok(Changed { before, after, release: release_id(answer.release) });
             }
             Err(Failure::Stale(_)) if tries < UPDATE_TRIES => {}
             Err(failure) => return Err(failure),

@@ -108,7 +108,7 @@ pub(crate) async fn run(mut args: Args, client: &Client) -> Outcome {
         let command = super::dry_command(client, &args.service, change).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let Changed { before, release } = super::change(client, &args.service, change).await?;
+    let Changed { before, release, .. } = super::change(client, &args.service, change).await?;
     output::line(&args.service);
     warn(&before.spec.task.container.image);
     follow(client, &before, &args.wait, Wait { release, ..Wait::default() }).await?;
@@ -128,14 +128,17 @@ pub(crate) async fn rollback(args: RollbackArgs, client: &Client) -> Outcome {
         let command = super::dry_command(client, &args.service, Change::Rollback).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let Changed { before, release } = super::change(client, &args.service, Change::Rollback).await?;
+    let Changed { before, after, release } = super::change(client, &args.service, Change::Rollback).await?;
     output::line(&args.service);
     let cancels =
         before.pending().is_some_and(|p| before.is_unreleased() || p.run.state != RunState::Cancelled);
     if cancels && !args.wait.quiet {
         output::note("cancels the release that has not taken effect");
     }
-    if let Some(previous) = before.previous_spec().filter(|_| !args.wait.quiet && !cancels) {
+    let target = after.as_ref().map(Service::newest_spec).filter(|_| !cancels && !args.wait.quiet);
+    if target == Some(&before.spec) {
+        output::note("changes nothing: its last release was already rolled back");
+    } else if let Some(previous) = target {
         // Lists the differences, because the last change may not be the one that the user wants to undo.
         let networks = match before.spec.task.networks == previous.task.networks {
             true => Vec::new(),
@@ -165,7 +168,7 @@ async fn rollback_to(args: &RollbackArgs, number: u64, client: &Client) -> Outco
         let command = super::dry_command(client, &id, Change::EditMounts(&edit)).await?;
         return dry_run::run(client, vec![command], &args.format).await;
     }
-    let Changed { before, release } = super::change(client, &id, Change::EditMounts(&edit)).await?;
+    let Changed { before, release, .. } = super::change(client, &id, Change::EditMounts(&edit)).await?;
     output::line(&args.service);
     if !args.wait.quiet {
         // Only for their names: the update has begun.

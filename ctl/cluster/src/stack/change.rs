@@ -74,6 +74,7 @@ pub(super) fn wire(step: &Step) -> Change {
                 spec: Some(with_names(new)),
                 rollback: false,
                 rollback_to: 0,
+                rollback_to_good: false,
                 start_empty: false,
             })
         }

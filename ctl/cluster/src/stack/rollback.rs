@@ -10,6 +10,7 @@ use swarm_proto::v1::{
 };
 use swarm_stack::plan::{Cluster, Return, is_undone, last_deploy, return_point, way_back};
 use swarm_types::service::Service;
+use swarm_types::service::UpdateState;
 use swarm_types::stack::Stack;
 
 use super::cluster::{self, nothing_found};
@@ -72,6 +73,9 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     if services.is_empty() && is_undone(&args.stack, &cluster, 0) && unfinished.is_none() {
         return Err(nothing_found(&args.stack));
     }
+    if !args.data && cluster.record.is_some() && is_undone(&args.stack, &cluster, good) {
+        return await_earlier(args, &services, client).await;
+    }
     let way = match unfinished.is_some() || (args.data && is_undone(&args.stack, &cluster, good)) {
         // An earlier rollback, perhaps by the managers, has left the data as the release made it.
         true => Vec::new(),
@@ -112,6 +116,30 @@ pub(crate) async fn run(args: &Args, client: &Client) -> Outcome {
     }
 }
 
+/// Waits for the rollback that has undone the last deploy already, if it has not completed.
+async fn await_earlier(args: &Args, services: &[&Service], client: &Client) -> Outcome {
+    output::note(&format!(
+        "stack {} was already rolled back to the state before its last deploy",
+        args.stack
+    ));
+    let is_open = |service: &&&Service| {
+        matches!(service.update_state(), Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused))
+    };
+    let followed = |service: &&Service| Followed {
+        id: service.id.to_string(),
+        name: service.spec.annotations.name.clone(),
+        depends_on: Vec::new(),
+        wait: Wait { release: service.releases.in_progress(), rollback: true, ..Wait::default() },
+    };
+    match args.dry_run {
+        true => dry_run::run(client, vec![dry_run::apply(Vec::new())], &args.format).await,
+        false => {
+            progress::follow_all(client, services.iter().filter(is_open).map(followed).collect(), &args.wait)
+                .await
+        }
+    }
+}
+
 /// Prints a step that has been applied. Returns its service, unless that is removed.
 fn announce(step: &Return<'_>, applied: &[AppliedChange], flags: &WaitFlags) -> Option<Followed> {
     let (verb, service) = match step {
@@ -139,6 +167,7 @@ fn wire(step: &Return<'_>) -> Change {
                 spec: None,
                 rollback: true,
                 rollback_to: if let Return::Restore(_, number) = step { *number } else { 0 },
+                rollback_to_good: false,
             })
         }
         Return::Remove(service) => {

@@ -52,8 +52,7 @@ pub enum Command {
     RollBackService {
         id: ServiceId,
         version: u64,
-        /// Number of the version in its history; none: the previous spec.
-        to: Option<u64>,
+        to: service::To,
     },
     RemoveService(String),
     RemoveData(DataKind, String),
@@ -255,13 +254,10 @@ fn update(draft: &mut Draft, id: &ServiceId, version: u64, spec: ServiceSpec) ->
 }
 
 /// Rolls a service back. If that runs a job or a migration again, it waits until its database is back.
-fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: Option<u64>) -> Result<(), Denied> {
+fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: service::To) -> Result<(), Denied> {
     let current = unchanged(draft, id, version)?;
     let before = service::get(draft, id)?.spec_version;
-    match to {
-        Some(number) => service::rollback_to(draft, id, number)?,
-        None => service::rollback(draft, id, current)?,
-    }
+    service::roll_back(draft, id, current, to)?;
     let mut rolled = service::get(draft, id)?;
     if rolled.spec_version != before && dependency::runs_once(draft, &rolled) {
         gate::hold(draft, &mut rolled);
@@ -430,7 +426,11 @@ mod tests {
         let store = world();
         let mut draft = Draft::new(store.view().clone(), Timestamp(2));
         let old = draft.service_by_name("web").unwrap().clone();
-        let stale = Command::RollBackService { id: old.id, version: old.meta.version + 1, to: None };
+        let stale = Command::RollBackService {
+            id: old.id,
+            version: old.meta.version + 1,
+            to: crate::control::service::To::Previous,
+        };
         assert_eq!(all(&mut draft, &[stale]), Err(Denied::OutOfSequence));
         let same = Command::UpdateData {
             kind: DataKind::Secret,

@@ -17,6 +17,7 @@ use swarm_types::task::TaskSpec;
 
 use super::Denied;
 use crate::service::versions::{add, list, requested};
+use crate::service::way_back;
 use crate::store::{Change, Draft, View};
 
 /// Most versions of a service, the present one included.
@@ -41,9 +42,12 @@ fn add_versions(draft: &mut Draft, author: &Author, bytes: impl Fn(&ServiceSpec)
         let revision = requested(&service).revision();
         let mut total: usize = versions.iter().map(|version| bytes(&version.spec)).sum();
         while versions.len() > KEPT || (versions.len() > 1 && total > KEPT_BYTES) {
-            // Any number of restarts and scalings leaves the two versions that `stack rollback` compares.
+            // Any number of restarts and scalings leaves the target of a rollback, and the version that `stack rollback`
+            // compares with it.
             let is_earlier = |one: &Arc<ServiceVersion>| !one.is_unproven && one.spec.revision() < revision;
-            let is_needed = versions.len() > 3 && versions.iter().rposition(is_earlier) == Some(0);
+            let targets =
+                [versions.iter().rposition(is_earlier), way_back::last_good(&versions, requested(&service))];
+            let is_needed = versions.len() > 3 && targets.contains(&Some(0));
             let own = versions.iter().position(|one| one.spec.revision() == revision);
             let oldest = if is_needed { 1 + usize::from(own == Some(1)) } else { 0 };
             total -= bytes(&versions.remove(oldest).spec);

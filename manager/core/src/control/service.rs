@@ -21,8 +21,9 @@ use crate::domain::former;
 use crate::service::change::{Rollback, Target};
 use crate::service::consequence::with_consequences;
 use crate::service::release::Awaits;
+use crate::service::way_back::{self, WayBack};
 use crate::service::{change, pre_deploy, release, versions};
-use crate::store::Draft;
+use crate::store::{Draft, View};
 use crate::volume;
 
 /// Creates a service.
@@ -115,6 +116,64 @@ fn replace(draft: &mut Draft, mut service: Service, spec: ServiceSpec) -> Result
     Ok(())
 }
 
+/// Target of a user's rollback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum To {
+    /// The previous spec, as in Docker.
+    Previous,
+    /// The newest good release before the current one.
+    LastGood,
+    /// The [version](history::restored) with this number. A pending release is dropped.
+    Version(u64),
+}
+
+/// Rolls a service back.
+///
+/// # Errors
+/// Fails as [`rollback`] does, or if the service has no such target.
+pub fn roll_back(draft: &mut Draft, id: &ServiceId, version: u64, to: To) -> Result<(), Denied> {
+    let service = get(draft, id)?;
+    in_sequence(service.meta.version, service.spec_at, version)?;
+    let name = &service.spec.annotations.name;
+    let target = match to {
+        To::Previous => return rollback(draft, id, version),
+        To::LastGood => match way_back::find(draft, &service) {
+            WayBack::Previous => return rollback(draft, id, version),
+            WayBack::Earlier(spec) => Target { spec: *spec, standing: Standing::Good },
+            WayBack::Undone => return Ok(()),
+            WayBack::Closed => {
+                return Err(Denied::Precondition(format!(
+                    "service {name} has no earlier release that is known to work: to deploy one anyway, find it with `swarmctl \
+                     service history {name}`, and pass its version to `--to`"
+                )));
+            }
+        },
+        To::Version(number) => {
+            let is_good =
+                versions::list(draft, &service).iter().any(|one| one.number == number && !one.is_unproven);
+            let standing = if is_good { Standing::Good } else { Standing::Unproven };
+            Target { spec: history::restored(draft, &service, number)?, standing }
+        }
+    };
+    match service.is_unreleased() {
+        true => rollback(draft, id, version),
+        false => return_to_earlier(draft, service, target),
+    }
+}
+
+/// Returns the spec that [`roll_back`] would give a service, unless it changes nothing.
+pub(super) fn spec_after_rollback(view: &View, service: &Service, to: To) -> Option<ServiceSpec> {
+    match to {
+        To::Previous => service.rollback_spec().cloned(),
+        To::Version(number) => history::restored(view, service, number).ok(),
+        To::LastGood => match way_back::find(view, service) {
+            WayBack::Previous => service.rollback_spec().cloned(),
+            WayBack::Earlier(spec) => Some(*spec),
+            WayBack::Undone | WayBack::Closed => None,
+        },
+    }
+}
+
 /// Returns to the spec before the last change, or to the last one that worked; the replaced spec becomes the previous one.
 ///
 /// # Errors
@@ -143,23 +202,17 @@ pub fn rollback(draft: &mut Draft, id: &ServiceId, version: u64) -> Result<(), D
     begin_rollback(draft, service, target, Rollback::Requested)
 }
 
-/// Does the same as [`rollback`] with a [version](history::restored) of the service, and drops a pending release.
-pub(super) fn rollback_to(draft: &mut Draft, id: &ServiceId, number: u64) -> Result<(), Denied> {
-    let mut service = get(draft, id)?;
-    let spec = history::restored(draft, &service, number)?;
-    if service.is_unreleased() {
-        return rollback(draft, id, service.meta.version);
-    }
-    let is_good = versions::list(draft, &service).iter().any(|one| one.number == number && !one.is_unproven);
-    let standing = if is_good { Standing::Good } else { Standing::Unproven };
+/// Does the same as [`rollback`] with a spec from the history, and drops a pending release.
+fn return_to_earlier(draft: &mut Draft, mut service: Service, target: Target) -> Result<(), Denied> {
     pre_deploy::control::undo_step(&mut service, draft.now());
     service.releases.drop_next(Event::RolledBack);
     // `on_rollback` is due if the release is undone, whichever restarts and rotations have followed it.
     if let Some(migration) = service.releases.migration.as_deref_mut().filter(|one| !one.is_rolled_back) {
         let is_of = |spec: &ServiceSpec| migration.spec.task.is_same_release(&spec.task);
-        migration.spec_version = if is_of(&service.spec) && !is_of(&spec) { service.spec_version } else { 0 };
+        migration.spec_version =
+            if is_of(&service.spec) && !is_of(&target.spec) { service.spec_version } else { 0 };
     }
-    begin_rollback(draft, service, Target { spec, standing }, Rollback::Requested)
+    begin_rollback(draft, service, target, Rollback::Requested)
 }
 
 /// Gives a service an earlier spec.

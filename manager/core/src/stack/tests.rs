@@ -133,7 +133,11 @@ fn roll_back(world: &mut Testbed, rolled_back: &[&str], removed: &[&str]) {
     let view = world.view();
     let back = |name: &&str| {
         let old = view.service_by_name(name).unwrap();
-        Command::RollBackService { id: old.id, version: old.meta.version, to: None }
+        Command::RollBackService {
+            id: old.id,
+            version: old.meta.version,
+            to: crate::control::service::To::Previous,
+        }
     };
     let removals = removed.iter().map(|name| Command::RemoveService((*name).to_owned()));
     let commands = rolled_back.iter().map(back).chain(removals).collect();

@@ -148,11 +148,9 @@ fn command(view: &View, change: v1::ClusterChange) -> Result<Command, Status> {
             let id = c.service_id.parse().map_err(|_| Status::invalid_argument("service_id: malformed"))?;
             check_sender(view, &id, c.spec.as_ref().filter(|_| !c.rollback))?;
             match c.rollback {
-                true => Command::RollBackService {
-                    id,
-                    version: c.version,
-                    to: Some(c.rollback_to).filter(|to| *to != 0),
-                },
+                true => {
+                    Command::RollBackService { id, version: c.version, to: super::service::target_of(&c) }
+                }
                 false => Command::UpdateService { id, version: c.version, spec: service(c.spec)? },
             }
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_manager_core::allocator::demand;
 use swarm_manager_core::control::admission::change_warnings;
+use swarm_manager_core::control::service::To;
 use swarm_manager_core::node::absence::is_lost;
 use swarm_manager_core::service::rollout::{self, Since};
 use swarm_manager_core::store::{Draft, View};
@@ -60,6 +61,15 @@ pub(super) async fn create(
     Ok(v1::CreateServiceResponse { service_id: id.to_string(), warnings })
 }
 
+/// Returns the target of a request for a rollback.
+pub(super) fn target_of(request: &v1::UpdateServiceRequest) -> To {
+    match request.rollback_to {
+        0 if request.rollback_to_good => To::LastGood,
+        0 => To::Previous,
+        number => To::Version(number),
+    }
+}
+
 pub(super) async fn update(
     shared: &Shared,
     request: v1::UpdateServiceRequest,
@@ -74,7 +84,7 @@ pub(super) async fn update(
     let (release, closed) = if request.rollback {
         shared
             .write(|draft, _| {
-                control::service::rollback(draft, &id, version)?;
+                control::service::roll_back(draft, &id, version, target_of(&request))?;
                 Ok((in_progress(draft), change_warnings(draft)))
             })
             .await?

@@ -30,7 +30,7 @@ async fn the_advised_rollback_undoes_all_failed_deploys_with_their_removals() {
     stack.expect_services(&good, "the first file runs").await;
     stack.run("service restart shop_api").await.unwrap();
     let again = stack.roll_back().await;
-    stack.expect(is_rolled_back(&again), "a second rollback is refused");
+    stack.expect(is_rolled_back(&again), "a second rollback finds it done");
 }
 
 #[tokio::test]

@@ -108,6 +108,7 @@ impl Client {
             spec: Some(labelled(known.spec.unwrap(), Entry { value, ..from })),
             rollback: false,
             rollback_to: 0,
+            rollback_to_good: false,
             start_empty: false,
         };
         let result = within(deadline, Box::pin(self.control.update_service(request))).await;

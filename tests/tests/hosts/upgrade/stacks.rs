@@ -55,10 +55,11 @@ services:
         assert_eq!(h.ok("m1", "stack services --format {{.Name}} shop"), format!("shop_{other}\nshop_web\n"));
         let spec = h.inspect("m1", "service inspect shop_web")["Spec"].to_string();
         assert!(spec.contains(&format!("\"V={version}\"")), "{spec}");
-        for client in [Client::Old, Client::New] {
-            self.choose(client);
-            self.hosts.refused("m1", "stack rollback shop", "already rolled back");
-        }
+        self.choose(Client::Old);
+        self.hosts.refused("m1", "stack rollback shop", "already rolled back");
+        self.choose(Client::New);
+        let again = self.hosts.ctl("m1", "stack rollback shop");
+        assert!(again.code == 0 && again.err.contains("already rolled back"), "{again}");
     }
 
     fn upgrade(&mut self, programs: &Programs, host: &str) {

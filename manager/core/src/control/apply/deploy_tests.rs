@@ -121,7 +121,11 @@ fn services_swap_ports_and_domains_and_roll_that_back() {
         let back = ["a", "b"].map(|name| stored(&world, name));
         commit(
             &mut world,
-            &back.map(|old| Command::RollBackService { id: old.id, version: old.meta.version, to: None }),
+            &back.map(|old| Command::RollBackService {
+                id: old.id,
+                version: old.meta.version,
+                to: crate::control::service::To::Previous,
+            }),
         )
         .unwrap();
         world.settle(MINUTE);
@@ -183,8 +187,15 @@ fn the_rollback_of_a_job_ends_with_its_run() {
         complete(&mut world, "init");
     }
     let job = stored(&world, "init");
-    commit(&mut world, &[Command::RollBackService { id: job.id, version: job.meta.version, to: None }])
-        .unwrap();
+    commit(
+        &mut world,
+        &[Command::RollBackService {
+            id: job.id,
+            version: job.meta.version,
+            to: crate::control::service::To::Previous,
+        }],
+    )
+    .unwrap();
     world.settle(MINUTE);
     assert_eq!(result(&world, "init"), "in_progress");
     complete(&mut world, "init");

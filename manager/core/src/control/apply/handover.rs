@@ -13,7 +13,7 @@ use swarm_types::service::{Service, ServiceSpec};
 
 use super::Command;
 use crate::allocator::endpoint;
-use crate::control::{history, resolve};
+use crate::control::{resolve, service};
 use crate::store::handover::released;
 use crate::store::{Draft, View};
 
@@ -36,10 +36,7 @@ fn change<'a>(view: &'a View, command: &'a Command) -> Option<Change<'a>> {
         }
         Command::RollBackService { id, to, .. } => {
             let holder = view.service(id)?;
-            let next = match to {
-                Some(number) => Cow::Owned(history::restored(view, holder, *number).ok()?),
-                None => Cow::Borrowed(holder.rollback_spec()?),
-            };
+            let next = Cow::Owned(service::spec_after_rollback(view, holder, *to)?);
             Change { holder: Some(holder), next: Some(next) }
         }
         Command::RemoveService(name) => {

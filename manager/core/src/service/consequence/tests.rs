@@ -121,7 +121,14 @@ fn a_rollback_to_a_version_fails_the_releases_that_await_its_step() {
     deploy(&mut world, &[server("web", "web:1"), server("api", "api:1")]);
     deploy(&mut world, &[with_step(server("web", "web:2")), server("api", "api:2")]);
     let web = stored(&world, "web");
-    submit(&mut world, &[Command::RollBackService { id: web.id, version: web.meta.version, to: Some(1) }]);
+    submit(
+        &mut world,
+        &[Command::RollBackService {
+            id: web.id,
+            version: web.meta.version,
+            to: crate::control::service::To::Version(1),
+        }],
+    );
     let api = stored(&world, "api");
     assert_eq!(api.spec.task.container.image, "api:1", "its migration has not run");
     assert_eq!(api.pending().map(|pending| pending.run.state), Some(RunState::Failed));

@@ -63,7 +63,11 @@ fn put(world: &Testbed, spec: ServiceSpec) -> Command {
 
 fn back(world: &Testbed) -> Command {
     let web = stored(world, "web");
-    Command::RollBackService { id: web.id, version: web.meta.version, to: None }
+    Command::RollBackService {
+        id: web.id,
+        version: web.meta.version,
+        to: crate::control::service::To::Previous,
+    }
 }
 
 /// Applies a command as the leader does. Returns the volumes that got a snapshot, and the number of outdated snapshots.

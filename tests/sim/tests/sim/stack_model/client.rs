@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_manager_core::context::Context;
 use swarm_manager_core::control::apply::{Command, NamedNetworks, Safeguards};
 use swarm_manager_core::control::service;
+use swarm_manager_core::control::service::To;
 use swarm_manager_core::monitoring::why::Query;
 use swarm_manager_core::service::rollout::{self, Since};
 use swarm_manager_core::service::versions;
@@ -148,8 +149,8 @@ impl World {
         };
         let back = |old: &Service, to| Command::RollBackService { id: old.id, version: old.meta.version, to };
         let commands = way.into_iter().map(|step| match step {
-            Return::RollBack(old) => back(old, None),
-            Return::Restore(old, number) => back(old, Some(number)),
+            Return::RollBack(old) => back(old, To::Previous),
+            Return::Restore(old, number) => back(old, To::Version(number)),
             Return::Remove(old) => Command::RemoveService(old.id.to_string()),
         });
         let intent =
@@ -166,7 +167,7 @@ impl World {
     /// `service rollback`.
     pub(super) fn roll_back(&mut self, name: &str) -> Result<(), String> {
         let old = self.service(name).ok_or("no such service")?;
-        self.command(|draft, _| service::rollback(draft, &old.id, old.meta.version))
+        self.command(|draft, _| service::roll_back(draft, &old.id, old.meta.version, To::LastGood))
     }
 
     /// `service update`.
