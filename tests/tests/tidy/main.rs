@@ -6,6 +6,7 @@ mod code;
 mod crates;
 mod documents;
 mod floors;
+mod phases;
 mod sizes;
 
 use std::collections::{BTreeMap, BTreeSet};
