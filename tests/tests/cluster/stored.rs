@@ -192,6 +192,18 @@ async fn ports_stay_restricted_and_user_namespaces_off() {
     }
 }
 
+/// Checks and removes the flags that follow from the status of a service which was stored without them.
+fn take_inferred_flags(service: &mut v1::Service, then: &v1::Service) {
+    use v1::update_status::State::{Paused, Updating};
+    let state = then.update_status.as_ref().map(v1::UpdateStatus::state);
+    assert_eq!(service.is_unproven, then.is_unproven || matches!(state, Some(Updating | Paused)));
+    service.is_unproven = then.is_unproven;
+    let has_dependency = !then.spec.as_ref().unwrap().depends_on.is_empty();
+    let held = then.update_status.as_ref().filter(|_| has_dependency && state == Some(Updating));
+    let held_since_ms = held.map_or(0, |status| status.started_at_ms);
+    assert_eq!(service.release.take(), Some(v1::Release { held_since_ms, ..v1::Release::default() }));
+}
+
 #[tokio::test]
 async fn a_managers_log_and_snapshot_hold_every_object() {
     for recorded in Recorded::all() {
@@ -254,7 +266,9 @@ async fn a_managers_log_and_snapshot_hold_every_object() {
                 assert_eq!(service.current_release, then.spec_version, "its release is inferred");
                 (service.releases, service.current_release, service.next_release) = (Vec::new(), 0, 0);
                 service.previous_release = None;
-                service.release.take_if(|flags| then.release.is_none() && *flags == v1::Release::default());
+            }
+            if then.release.is_none() {
+                take_inferred_flags(&mut service, then);
             }
             v1::Service { spec_at: if then.spec_at == 0 { 0 } else { service.spec_at }, ..service }
         };

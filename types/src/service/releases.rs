@@ -201,7 +201,7 @@ impl Service {
         };
         // The command reports the failure when the service runs again.
         let is_rolled_back = is_last && self.is_rolled_back_automatically() && ended.last() == Some(found);
-        Some(found.outcome).filter(|_| !is_rolled_back)
+        (!is_rolled_back).then_some(found.outcome)
     }
 
     /// Returns the change that waits for a pre-deploy step, or has failed with it.

@@ -108,7 +108,9 @@ pub(super) fn need_of(dependencies: &Dependencies, spec: &ServiceSpec, other: &A
 fn inferred_need(since: Timestamp, deploy: u64, other: &Service) -> Option<Need> {
     let (current, unused) = (&other.releases.current, other.releases.unused_id());
     let rollback = current.update.as_ref().filter(|update| update.direction == Direction::Back);
-    let has_lost_deploy = other.last_deploy >= deploy && other.spec.revision() < deploy;
+    // A correction by hand lacks the number of the deploy too.
+    let is_behind = current.base < current.id || other.pending().is_some();
+    let has_lost_deploy = is_behind && other.last_deploy >= deploy && other.spec.revision() < deploy;
     let is_withdrawn = has_lost_deploy || rollback.is_some_and(|update| update.started_at >= since);
     let was_stopped =
         other.spec.mode.is_stopped() && other.previous_spec().is_none_or(|spec| spec.mode.is_stopped());

@@ -62,8 +62,13 @@ async fn the_last_deploys_keep_their_results_and_can_be_undone() {
             ok(&cluster, &format!("stack rollback -d {stack}")).await;
             assert!(has_value(&cluster, service, "V=a").await, "{stack}");
         }
-        let refusal = swarmctl(&cluster, "m1", "stack rollback undone").await.unwrap_err();
-        assert!(refusal.contains("nothing to roll back"), "{refusal}");
+        // Without a record, nothing shows a deploy that only added a service and was undone.
+        let states = ok(&cluster, "stack ls --format {{.Name}}={{.LastDeploy}}").await;
+        let again = swarmctl(&cluster, "m1", "stack rollback undone").await;
+        match states.contains("undone=undone") {
+            true => assert!(again.unwrap().contains("already rolled back")),
+            false => assert!(again.unwrap_err().contains("deployed only once")),
+        }
         ok(&cluster, "service update -d --update-delay 0s slow").await;
         until(&cluster, "service inspect --format {{.Rollout.State}} slow", "succeeded\n").await;
     }
