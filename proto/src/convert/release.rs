@@ -137,7 +137,7 @@ fn infer_current(wire: &v1::Service, service: &mut Service) {
     let replaces = service.rollback_spec().is_some_and(|previous| previous.task != service.spec.task);
     let (is_unproven, held_since) = match wire.release {
         Some(flags) => (wire.is_unproven, flags.held_since_ms),
-        // Before 0.5.0, only the status showed them.
+        // Data without the flags has only the status.
         None => {
             let may_wait = is_updating && !service.spec.depends_on.is_empty();
             let update = service.releases.current.update.as_ref().filter(|_| may_wait);

@@ -10,12 +10,15 @@ use std::sync::Arc;
 
 use swarm_types::id::ServiceId;
 use swarm_types::service::gate::{Dependencies, Need};
+use swarm_types::service::pre_deploy::RunState;
+use swarm_types::service::releases::ReleaseId;
+use swarm_types::service::status::Direction;
 use swarm_types::service::{Dependency, DependencyCondition, Mode, Service, ServiceSpec, UpdateState};
 use swarm_types::task::Task;
 use swarm_types::task::state::TaskState;
+use swarm_types::time::Timestamp;
 
 use crate::node::absence::is_away;
-use crate::service::gate;
 use crate::store::{Event, Object, View};
 use crate::task::dirty::is_dirty;
 use crate::task::rules::has_succeeded;
@@ -44,9 +47,9 @@ impl Awaited<'_> {
         }
     }
 
-    /// See [`gate::withdrawal`].
+    /// See [`withdrawal()`].
     pub(crate) fn withdrawal(&self) -> Option<String> {
-        gate::withdrawal(self.service, self.need?)
+        withdrawal(self.service, self.need?)
     }
 }
 
@@ -58,9 +61,47 @@ pub(crate) fn open<'a>(
 ) -> impl Iterator<Item = Awaited<'a>> {
     let awaited = move |dependency: &'a Dependency| {
         let service = view.service_by_name(&dependency.service)?;
-        Some(Awaited { dependency, service, need: gate::need_of(dependencies?, spec, service) })
+        Some(Awaited { dependency, service, need: need_of(dependencies?, spec, service) })
     };
     spec.depends_on.iter().filter_map(awaited).filter(|awaited| !is_met(view, awaited))
+}
+
+/// Returns the release of a dependency that the one with `spec` needs; none if any will do.
+pub(super) fn need_of(dependencies: &Dependencies, spec: &ServiceSpec, other: &Service) -> Option<Need> {
+    match &dependencies.needs {
+        Some(needs) => needs.iter().copied().find(|need| need.service == other.id),
+        None => inferred_need(dependencies.since, spec.revision(), other),
+    }
+}
+
+/// Does the same for a wait that a manager of 0.6.0 has stored with nothing but its time.
+fn inferred_need(since: Timestamp, deploy: u64, other: &Service) -> Option<Need> {
+    let (current, unused) = (&other.releases.current, other.releases.unused_id());
+    let rollback = current.update.as_ref().filter(|update| update.direction == Direction::Back);
+    // A correction by hand lacks the number of the deploy too.
+    let is_behind = current.base < current.id || other.pending().is_some();
+    let has_lost_deploy = is_behind && other.last_deploy >= deploy && other.spec.revision() < deploy;
+    let is_withdrawn = has_lost_deploy || rollback.is_some_and(|update| update.started_at >= since);
+    let was_stopped =
+        other.spec.mode.is_stopped() && other.previous_spec().is_none_or(|spec| spec.mode.is_stopped());
+    (!was_stopped).then_some(Need {
+        service: other.id,
+        release: if is_withdrawn { current.id.following() } else { ReleaseId::NONE },
+        first_joint: if current.deploy < deploy { unused } else { ReleaseId::NONE },
+    })
+}
+
+/// Returns how a service has lost the needed release, as text that follows its name. None if it has that release or a later
+/// one, or is about to get it.
+fn withdrawal(service: &Service, need: Need) -> Option<String> {
+    if service.releases.current.base >= need.release {
+        return service.newest_spec().mode.is_stopped().then(|| "was scaled to 0".into());
+    }
+    match service.pending().filter(|next| next.id >= need.release) {
+        Some(next) if next.is_open() => None,
+        Some(next) if next.run.state == RunState::Failed => Some(format!("has failed: {}", next.run.message)),
+        Some(_) | None => Some("was rolled back".into()),
+    }
 }
 
 fn is_met(view: &View, awaited: &Awaited<'_>) -> bool {

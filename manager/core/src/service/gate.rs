@@ -1,19 +1,15 @@
-//! Gate: names the releases of other services for which a release waits, and tells when one of them is withdrawn.
+//! Gate: names the releases of other services for which a release waits.
 //!
 //! Reads:   a service and those in its `depends_on`, before and after a transaction.
 //! Writes:  the dependencies of the current and the next release, and the steps that the next one awaits.
 //! Never:   reads tasks: `dependency.rs` knows whether a service is ready.
-//! Start:   [`resolve`], [`withdrawal`].
-
-use std::sync::Arc;
+//! Start:   [`resolve`].
 
 use swarm_types::service::gate::{Dependencies, Need};
-use swarm_types::service::pre_deploy::RunState;
-use swarm_types::service::releases::ReleaseId;
-use swarm_types::service::status::Direction;
 use swarm_types::service::{Dependency, Service, ServiceSpec, UpdateState};
 use swarm_types::time::Timestamp;
 
+use super::dependency::need_of;
 use crate::store::{Draft, View};
 
 /// Returns the wait of a release for its dependencies as they are in the draft. `earlier`: that of an earlier attempt at it.
@@ -93,43 +89,5 @@ pub(super) fn open(service: &mut Service, now: Timestamp) {
     current.dependencies = None;
     if let Some(update) = current.update.as_mut().filter(|_| is_updating) {
         update.started_at = now;
-    }
-}
-
-/// Returns the release of a dependency that the one with `spec` needs; none if any will do.
-pub(super) fn need_of(dependencies: &Dependencies, spec: &ServiceSpec, other: &Arc<Service>) -> Option<Need> {
-    match &dependencies.needs {
-        Some(needs) => needs.iter().copied().find(|need| need.service == other.id),
-        None => inferred_need(dependencies.since, spec.revision(), other),
-    }
-}
-
-/// Does the same for a wait that a manager of 0.6.0 has stored with nothing but its time.
-fn inferred_need(since: Timestamp, deploy: u64, other: &Service) -> Option<Need> {
-    let (current, unused) = (&other.releases.current, other.releases.unused_id());
-    let rollback = current.update.as_ref().filter(|update| update.direction == Direction::Back);
-    // A correction by hand lacks the number of the deploy too.
-    let is_behind = current.base < current.id || other.pending().is_some();
-    let has_lost_deploy = is_behind && other.last_deploy >= deploy && other.spec.revision() < deploy;
-    let is_withdrawn = has_lost_deploy || rollback.is_some_and(|update| update.started_at >= since);
-    let was_stopped =
-        other.spec.mode.is_stopped() && other.previous_spec().is_none_or(|spec| spec.mode.is_stopped());
-    (!was_stopped).then_some(Need {
-        service: other.id,
-        release: if is_withdrawn { current.id.following() } else { ReleaseId::NONE },
-        first_joint: if current.deploy < deploy { unused } else { ReleaseId::NONE },
-    })
-}
-
-/// Returns how a service has lost the needed release, as text that follows its name. None if it has that release or a later
-/// one, or is about to get it.
-pub(super) fn withdrawal(service: &Service, need: Need) -> Option<String> {
-    if service.releases.current.base >= need.release {
-        return service.newest_spec().mode.is_stopped().then(|| "was scaled to 0".into());
-    }
-    match service.pending().filter(|next| next.id >= need.release) {
-        Some(next) if next.is_open() => None,
-        Some(next) if next.run.state == RunState::Failed => Some(format!("has failed: {}", next.run.message)),
-        Some(_) | None => Some("was rolled back".into()),
     }
 }

@@ -16,7 +16,6 @@ use swarm_types::service::releases::{Previous, Release, ReleaseId, Standing};
 use swarm_types::service::version::Author;
 use swarm_types::service::{Service, ServiceSpec};
 use swarm_types::task::Task;
-use swarm_types::task::state::TaskState;
 use swarm_types::time::Timestamp;
 
 use super::change::differs_only_in_exposure;
@@ -124,7 +123,7 @@ pub(super) fn drop_next(service: &mut Service, spec: &ServiceSpec) {
 /// Returns the current release as the previous one of a change.
 pub(super) fn as_previous(view: &View, service: &Service) -> Previous {
     let current = &service.releases.current;
-    let is_good = current.outcome == Some(Outcome::Untried) || counts_as_good(view, service);
+    let is_good = current.outcome == Some(Outcome::Untried) || versions::counts_as_good(view, service);
     Previous {
         spec: service.spec.clone(),
         base: current.base,
@@ -132,24 +131,6 @@ pub(super) fn as_previous(view: &View, service: &Service) -> Previous {
         version: service.spec_version,
         standing: if is_good { Standing::Good } else { Standing::Unproven },
     }
-}
-
-/// True if the current release has worked. Without its proof, a first one counts if it runs without a failure: there is nothing
-/// else to return to.
-pub(super) fn counts_as_good(view: &View, service: &Service) -> bool {
-    let is_first = service.previous_spec().is_none_or(|previous| previous.task == service.spec.task);
-    let has_task = |states: [TaskState; 2]| {
-        view.tasks_of_service(&service.id).any(|task| {
-            task.desired_state < TaskState::Remove
-                && task.spec_version == service.spec_version
-                && states.contains(&task.status.state)
-        })
-    };
-    service.releases.current.proof == Proof::Worked
-        || is_first
-            && !service.is_paused()
-            && has_task([TaskState::Running, TaskState::Complete])
-            && !has_task([TaskState::Failed, TaskState::Rejected])
 }
 
 /// Numbers the template of a changed service.

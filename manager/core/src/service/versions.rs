@@ -5,10 +5,11 @@
 //! Never:   stores a version: `control/history.rs` does.
 //! Start:   [`list`].
 
-use crate::service::{dependency, release};
+use crate::service::dependency;
 use crate::store::{SlotKey, View};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use swarm_types::service::phase::Proof;
 use swarm_types::service::pre_deploy::RunState;
 use swarm_types::service::status::Direction;
 use swarm_types::service::version::{Author, ServiceVersion};
@@ -25,6 +26,24 @@ pub(crate) fn has_worked(service: &Service, template: &TaskSpec) -> bool {
     let Some(at) = service.versions.iter().rposition(has_had) else { return false };
     // The result of the last version is not stored yet: it may be pending, or have been rolled back.
     at + 1 < service.versions.len() && !service.versions[at].is_unproven
+}
+
+/// True if the current release has worked. Without its proof, a first one counts if it runs without a failure: there is nothing
+/// else to return to.
+pub(super) fn counts_as_good(view: &View, service: &Service) -> bool {
+    let is_first = service.previous_spec().is_none_or(|previous| previous.task == service.spec.task);
+    let has_task = |states: [TaskState; 2]| {
+        view.tasks_of_service(&service.id).any(|task| {
+            task.desired_state < TaskState::Remove
+                && task.spec_version == service.spec_version
+                && states.contains(&task.status.state)
+        })
+    };
+    service.releases.current.proof == Proof::Worked
+        || is_first
+            && !service.is_paused()
+            && has_task([TaskState::Running, TaskState::Complete])
+            && !has_task([TaskState::Failed, TaskState::Rejected])
 }
 
 /// Returns the [`complete`] versions, with the result so far of those since the last command.
@@ -45,7 +64,7 @@ pub fn list(view: &View, service: &Service) -> Vec<Arc<ServiceVersion>> {
     let is_open = service.is_unproven() || service.is_held();
     let is_failed_first = service.releases.current.outcome.is_none()
         && !service.spec.mode.is_job()
-        && !release::counts_as_good(view, service);
+        && !counts_as_good(view, service);
     let is_unproven = service.pending().is_some_and(|pending| pending.run.state != RunState::Cancelled)
         || (is_open || is_failed_first) && (was_tried || tasks().next().is_some())
         || is_failed_job;

@@ -3,7 +3,7 @@
 //! Reads:   services; secrets and configs.
 //! Writes:  the next release and the migration of a service; the spec, when a pending release takes effect.
 //! Never:   creates or stops the task of a step: the loop in `crate::service::pre_deploy` does.
-//! Start:   [`defer`], [`release`], [`join_deploy`].
+//! Start:   [`defer`], [`release()`], [`join_deploy`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
