@@ -132,7 +132,7 @@ pub struct Task {
     pub spec: Arc<TaskSpec>,
     /// Value of [`crate::service::Service::spec_version`] when the task was created, or after a later rotation if it had finished.
     pub spec_version: u64,
-    /// [`crate::service::Service::release_number`] of the template from which the task was created; 0: unknown.
+    /// [`crate::service::releases::Release::number`] of the template from which the task was created; 0: unknown.
     pub release_number: u64,
     /// Due time of the [run](crate::job::run::Run) that the task belongs to; zero: none.
     pub run: Timestamp,
